@@ -4,6 +4,8 @@
 //! Invariant: a session goes only after [`limits::SESSION_MS`] in which this shard was served and nothing was heard of
 //! it: time without a leader does not count. Equal commands make equal sessions.
 
+mod changing;
+
 use std::{fmt, sync::Arc};
 
 use xxhash_rust::xxh3::xxh3_64;
@@ -13,6 +15,8 @@ use crate::{
     cow::{Keyed, Ordered, Table},
     limits,
 };
+
+use changing::Effect;
 
 /// Names a session: 16 random bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -174,17 +178,6 @@ pub struct Common {
     pub passed_ms: u64,
 }
 
-/// What a change did.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Effect {
-    /// The session is as it was.
-    None,
-    /// Something is known of its client that the next node needs: it takes a revision, so that nobody reads an older record.
-    Noted,
-    /// It reads something else, or is over: whoever waits for it has to look.
-    Another,
-}
-
 /// All sessions of a shard.
 #[derive(Clone, Debug)]
 pub(crate) struct Sessions {
@@ -240,83 +233,6 @@ impl Session {
             EACH_BYTES + one.interest.as_str().len() + size_of::<Revision>() * one.starts.len()
         });
         OWN_BYTES + self.who.len() + each.sum::<usize>()
-    }
-
-    /// Whether one more would be too many.
-    fn is_full(&self) -> bool {
-        let is_pattern = |one: &&Subscribed| matches!(one.interest, Interest::Pattern(_));
-        let patterns = self.subscriptions.iter().filter(is_pattern).count();
-        patterns > limits::SUBSCRIPTION_PATTERNS_MAX
-            || self.subscriptions.len() - patterns > limits::SUBSCRIPTION_CHANNELS_MAX
-    }
-
-    /// Makes a change that takes effect at `next`; what it did, or why it was not made.
-    fn change(&mut self, change: SessionChange, next: Revision) -> Result<Effect, SessionOutcome> {
-        let before = self.subscriptions.len();
-        match change {
-            SessionChange::Touch => return Ok(Effect::None),
-            SessionChange::Identify { who } => {
-                let differs = self.who != who;
-                self.who = who;
-                return Ok(if differs {
-                    Effect::Another
-                } else {
-                    Effect::None
-                });
-            }
-            SessionChange::Attach { interests, starts } => {
-                // Most subscribe once.
-                self.subscriptions.reserve_exact(interests.len());
-                for interest in interests {
-                    let known = |one: &Subscribed| one.interest == interest;
-                    if !self.subscriptions.iter().any(known) {
-                        self.subscriptions.push(Subscribed {
-                            interest,
-                            revision: next,
-                            starts: starts.clone(),
-                        });
-                    }
-                }
-                if self.is_full() {
-                    return Err(SessionOutcome::TooMany);
-                }
-            }
-            SessionChange::Detach { interests } => {
-                let stays = |one: &Subscribed| !interests.contains(&one.interest);
-                self.subscriptions.retain(stays);
-            }
-            SessionChange::Give { given, after } => {
-                if self.given.as_ref() == Some(&given) {
-                    return Ok(Effect::None);
-                }
-                let last = self.given.as_ref().map(|given| given.received);
-                if last.unwrap_or_default() != after {
-                    return Err(SessionOutcome::Passed);
-                }
-                self.given = Some(given);
-                return Ok(Effect::Noted);
-            }
-            SessionChange::Settle { received } => {
-                let given = self.given.as_mut();
-                if let Some(given) = given.filter(|given| given.received == received) {
-                    given.from.clone_from(&given.to);
-                }
-                return Ok(Effect::Noted);
-            }
-            SessionChange::Hold => {
-                self.holds = true;
-                return Ok(Effect::Noted);
-            }
-            SessionChange::End => {
-                self.ended = true;
-                self.subscriptions.clear();
-                return Ok(Effect::Another);
-            }
-        }
-        Ok(match self.subscriptions.len() != before {
-            true => Effect::Another,
-            false => Effect::None,
-        })
     }
 }
 
@@ -411,16 +327,6 @@ impl Sessions {
         self.all.len() >= limits::SESSIONS_MAX || self.bytes >= limits::SESSIONS_BYTES_MAX
     }
 
-    fn touch(&mut self, mut session: Session) {
-        self.remove(session.id);
-        self.turns += 1;
-        session.touched = Touched {
-            turn: self.turns,
-            served_ms: self.served_ms,
-        };
-        self.put(Arc::new(session));
-    }
-
     fn note_changed(&mut self, id: SessionId, at: Revision) {
         self.changed.insert(at.get(), id);
         if self.changed.len() > limits::SESSION_CHANGES_KEPT
@@ -500,27 +406,10 @@ impl Shard {
     }
 
     fn change_session(&mut self, id: SessionId, change: SessionChange) -> SessionOutcome {
-        let known = self.session(id).map(|known| Session::clone(known));
-        if known.is_none() && matches!(change, SessionChange::Touch | SessionChange::Settle { .. })
-        {
-            return SessionOutcome::Done;
-        }
-        let grows = matches!(
-            change,
-            SessionChange::Attach { .. } | SessionChange::Identify { .. }
-        );
-        if (known.is_none() || grows) && self.sessions.is_full() {
-            return SessionOutcome::Full;
-        }
-        let mut session = known.unwrap_or_else(|| Session::new(id));
-        if session.ended {
-            return SessionOutcome::Ended;
-        }
         let next = self.windows.head().next();
-        match session.change(change, next) {
+        match self.sessions.change(id, change, next) {
             Ok(Effect::Another) => {
                 self.take_revision();
-                session.revision = next;
                 self.sessions.note_changed(id, next);
             }
             Ok(Effect::Noted) => {
@@ -529,7 +418,6 @@ impl Shard {
             Ok(Effect::None) => {}
             Err(outcome) => return outcome,
         }
-        self.sessions.touch(session);
         SessionOutcome::Done
     }
 

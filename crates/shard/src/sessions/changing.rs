@@ -1,0 +1,146 @@
+//! What a change does to a session.
+//!
+//! Invariant: one that is refused leaves everything as it was.
+
+use std::sync::Arc;
+
+use super::{Session, SessionChange, SessionId, SessionOutcome, Sessions, Subscribed, Touched};
+use crate::{Interest, Revision, limits};
+
+/// What a change did.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Effect {
+    /// The session is as it was.
+    None,
+    /// Something is known of its client that the next node needs: it takes a revision, so that nobody reads an older record.
+    Noted,
+    /// It reads something else, or is over: whoever waits for it has to look.
+    Another,
+}
+
+impl Sessions {
+    /// Makes a change that takes effect at `next`, and is a sign of life; what it did, or why it was not made.
+    pub(super) fn change(
+        &mut self,
+        id: SessionId,
+        change: SessionChange,
+        next: Revision,
+    ) -> Result<Effect, SessionOutcome> {
+        let touched = Touched {
+            turn: self.turns + 1,
+            served_ms: self.served_ms,
+        };
+        let grows = matches!(
+            change,
+            SessionChange::Attach { .. } | SessionChange::Identify { .. }
+        );
+        let is_full = self.is_full();
+        let mut added = None;
+        let session = match self.all.get_mut(id.hash64(), &id) {
+            None if matches!(change, SessionChange::Touch | SessionChange::Settle { .. }) => {
+                return Ok(Effect::None);
+            }
+            known if is_full && (known.is_none() || grows) => return Err(SessionOutcome::Full),
+            Some(known) if known.ended => return Err(SessionOutcome::Ended),
+            Some(known) => Arc::make_mut(known),
+            None => added.insert(Session::new(id)),
+        };
+        let (bytes, turn) = (session.bytes(), session.touched.turn);
+        let effect = session.change(change, next)?;
+        if effect == Effect::Another {
+            session.revision = next;
+        }
+        session.touched = touched;
+        self.turns = touched.turn;
+        let bytes_now = session.bytes();
+        match added {
+            Some(added) => self.put(Arc::new(added)),
+            None => {
+                self.bytes = self.bytes - bytes + bytes_now;
+                self.by_turn.move_last(turn, touched.turn, || id);
+            }
+        }
+        Ok(effect)
+    }
+}
+
+impl Session {
+    /// Whether one more would be too many.
+    fn is_full(&self) -> bool {
+        let is_pattern = |one: &&Subscribed| matches!(one.interest, Interest::Pattern(_));
+        let patterns = self.subscriptions.iter().filter(is_pattern).count();
+        patterns > limits::SUBSCRIPTION_PATTERNS_MAX
+            || self.subscriptions.len() - patterns > limits::SUBSCRIPTION_CHANNELS_MAX
+    }
+
+    /// Makes a change that takes effect at `next`; what it did, or why it was not made.
+    fn change(&mut self, change: SessionChange, next: Revision) -> Result<Effect, SessionOutcome> {
+        let before = self.subscriptions.len();
+        match change {
+            SessionChange::Touch => return Ok(Effect::None),
+            SessionChange::Identify { who } => {
+                let differs = self.who != who;
+                self.who = who;
+                return Ok(if differs {
+                    Effect::Another
+                } else {
+                    Effect::None
+                });
+            }
+            SessionChange::Attach { interests, starts } => {
+                // Most subscribe once.
+                self.subscriptions.reserve_exact(interests.len());
+                for interest in interests {
+                    let known = |one: &Subscribed| one.interest == interest;
+                    if !self.subscriptions.iter().any(known) {
+                        self.subscriptions.push(Subscribed {
+                            interest,
+                            revision: next,
+                            starts: starts.clone(),
+                        });
+                    }
+                }
+                if self.is_full() {
+                    self.subscriptions.truncate(before);
+                    self.subscriptions.shrink_to_fit();
+                    return Err(SessionOutcome::TooMany);
+                }
+            }
+            SessionChange::Detach { interests } => {
+                let stays = |one: &Subscribed| !interests.contains(&one.interest);
+                self.subscriptions.retain(stays);
+            }
+            SessionChange::Give { given, after } => {
+                if self.given.as_ref() == Some(&given) {
+                    return Ok(Effect::None);
+                }
+                let last = self.given.as_ref().map(|given| given.received);
+                if last.unwrap_or_default() != after {
+                    return Err(SessionOutcome::Passed);
+                }
+                self.given = Some(given);
+                return Ok(Effect::Noted);
+            }
+            SessionChange::Settle { received } => {
+                let given = self.given.as_mut();
+                if let Some(given) = given.filter(|given| given.received == received) {
+                    given.from.clone_from(&given.to);
+                }
+                return Ok(Effect::Noted);
+            }
+            SessionChange::Hold => {
+                self.holds = true;
+                return Ok(Effect::Noted);
+            }
+            SessionChange::End => {
+                self.ended = true;
+                self.subscriptions.clear();
+                return Ok(Effect::Another);
+            }
+        }
+        Ok(match self.subscriptions.len() != before {
+            true => Effect::Another,
+            false => Effect::None,
+        })
+    }
+}
