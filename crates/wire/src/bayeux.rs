@@ -4,6 +4,7 @@
 //! these clients add members of theirs.
 
 mod answer;
+mod usual;
 
 use std::{
     borrow::{Borrow, Cow},
@@ -17,6 +18,7 @@ pub use serde_json::value::RawValue;
 use crate::{Code, Rejection, json, limits::Limits};
 
 pub use answer::{Acks, Advice, Answer, FROM_ELSEWHERE, Reconnect, TYPES, delivery, error, gap};
+pub use usual::{Usual, UsualAnswer};
 
 /// Where clients shake hands.
 pub const HANDSHAKE: &str = "/meta/handshake";
