@@ -3,9 +3,11 @@
 //!
 //! Invariant: no answer of this room looks like one of those: refusals of ours always have a body.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    io::Write as _,
+    time::{Duration, SystemTime},
+};
 
-use bytes::Bytes;
 use halley_wire::{Code, Rejection, answer::problem};
 use httpdate::HttpDate;
 use hyper::{
@@ -30,18 +32,24 @@ pub(crate) fn date(now_ms: u64) -> HttpDate {
 /// The head of an answer that hyper does not write, up to what says how long it is; `closes`: its connection ends behind it.
 pub(crate) fn head(answer: &Response<impl Sized>, closes: bool, now_ms: u64) -> Vec<u8> {
     let mut head = undated_head(answer, closes);
-    head.extend_from_slice(format!("date: {}\r\n", date(now_ms)).as_bytes());
+    head.extend_from_slice(date_line(now_ms).as_bytes());
     head
 }
 
-/// An answer in bytes: this head, the date, its length and the body.
-pub(crate) fn with_body(undated_head: &[u8], now_ms: u64, body: &[u8]) -> Bytes {
-    let rest = format!(
-        "date: {}\r\ncontent-length: {}\r\n\r\n",
-        date(now_ms),
-        body.len()
-    );
-    [undated_head, rest.as_bytes(), body].concat().into()
+/// The field that says when an answer is given.
+pub(crate) fn date_line(now_ms: u64) -> String {
+    format!("date: {}\r\n", date(now_ms))
+}
+
+/// Appends an answer: this head, its [date](date_line), its length, and the parts of its body.
+pub(crate) fn write_with_body(undated_head: &[u8], date: &str, body: &[&[u8]], out: &mut Vec<u8>) {
+    const LENGTH_BYTES: usize = 32;
+    let length: usize = body.iter().map(|part| part.len()).sum();
+    out.reserve(undated_head.len() + date.len() + LENGTH_BYTES + length);
+    out.extend_from_slice(undated_head);
+    out.extend_from_slice(date.as_bytes());
+    write!(out, "content-length: {length}\r\n\r\n").expect("there is room");
+    body.iter().for_each(|part| out.extend_from_slice(part));
 }
 
 /// What [`head`] gives, but for the date.

@@ -87,6 +87,7 @@ pub(crate) async fn serve(guest: Guest, (front, refusing): (Arc<Front>, Arc<Fron
         from: from.ip(),
         exceeded,
         old_from: front.age().map(|age| now + age),
+        alone: 0,
         front,
     };
     go_on(line, client, place).await;

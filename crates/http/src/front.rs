@@ -30,7 +30,7 @@ use crate::{
         poll::{Begun, Polling, Reader},
     },
     head,
-    held::Questions,
+    held::{Questions, SessionCohorts},
     meters::{self, Meters},
     received::Received,
     reject::Reject,
@@ -62,6 +62,7 @@ pub(crate) struct Front {
     meters: Meters,
     drain: Drain,
     cohorts: Arc<Cohorts>,
+    session_cohorts: Arc<SessionCohorts>,
     questions: Questions<Question>,
     manners: Questions<Manner>,
     tasks: Tasks,
@@ -91,6 +92,7 @@ impl Front {
             meters,
             drain,
             cohorts: Arc::new(Cohorts::new()),
+            session_cohorts: Arc::default(),
             questions: Questions::default(),
             manners: Questions::default(),
             tasks,
@@ -147,6 +149,14 @@ impl Front {
 
     pub(crate) fn cohorts(&self) -> &Cohorts {
         &self.cohorts
+    }
+
+    pub(crate) fn session_cohorts(&self) -> &Arc<SessionCohorts> {
+        &self.session_cohorts
+    }
+
+    pub(crate) fn seats(&self) -> &Seats {
+        &self.seats
     }
 
     /// Polls that are asked again and again.
@@ -524,6 +534,8 @@ pub(crate) struct Client {
     pub(crate) exceeded: Option<Box<Exceeded>>,
     /// From when on the connection should end because of its age, on the monotonic clock.
     pub(crate) old_from: Option<Duration>,
+    /// For so many requests it joins no cohort of sessions.
+    pub(crate) alone: u8,
     pub(crate) front: Arc<Front>,
 }
 

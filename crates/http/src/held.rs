@@ -5,6 +5,7 @@
 //! browsers write them and of the same kind; any other goes back, byte for byte.
 
 mod asked;
+mod cohort;
 mod connects;
 mod words;
 
@@ -21,6 +22,7 @@ use hyper::{
 };
 
 pub(crate) use asked::{Questions, Repeated};
+pub(crate) use cohort::SessionCohorts;
 
 use crate::{
     answer::Answer,
@@ -50,7 +52,8 @@ pub(crate) enum Waiting {
     /// For events of a session.
     Connect(HeldConnect),
     /// For nothing: such a client was answered. It may ask again as soon as it reads that, and by another connection.
-    Told(Option<Arc<Repeated<Manner>>>),
+    /// Of one that has left a cohort, these bytes are still to be written.
+    Told(Option<Arc<Repeated<Manner>>>, Bytes),
 }
 
 /// What waiting came to.
@@ -58,6 +61,7 @@ enum Came {
     Answer(Answer),
     Given(Result<Given, Reject>),
     Answered(Result<Answered, Wrong>),
+    Rest(Bytes),
 }
 
 /// A connection with the request that it waits for.
@@ -85,6 +89,12 @@ enum Next {
 /// Answers a request and those that follow it, until others are to go on with the connection.
 pub(crate) async fn serve(mut held: Box<Held>) {
     loop {
+        if held.may_join() {
+            let Some(refused) = Box::pin(held.join()).await else {
+                return;
+            };
+            held = refused;
+        }
         held.began = held.client.front.env().clock.monotonic();
         let Some((bytes, goes_on)) = held.answer().await else {
             return;
@@ -132,7 +142,7 @@ impl Waiting {
             Self::Once(answer) => Came::Answer(answer.await),
             Self::Poll(poll, _) => Came::Given(poll.given(&client.front).await),
             Self::Connect(held) => Came::Answered(held.connect.wait().await),
-            Self::Told(_) => std::future::pending().await,
+            Self::Told(_, rest) => Came::Rest(std::mem::take(rest)),
         }
     }
 
@@ -149,10 +159,11 @@ impl Waiting {
                     Ok(list) if goes_on(client) => Some((held.manner.written(front, &list), true)),
                     list => written(held.manner.told(front, list), client),
                 };
-                *waiting = Self::Told(held.repeated.take());
+                *waiting = Self::Told(held.repeated.take(), Bytes::new());
                 written
             }
             (_, Came::Answer(answer)) => written(answer, client),
+            (_, Came::Rest(rest)) => Some((rest, true)),
             (_, Came::Given(_)) => None,
         }
     }

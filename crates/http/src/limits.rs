@@ -121,6 +121,18 @@ pub(crate) const LOOKED_AT: usize = 512;
 pub(crate) const SPOKE_LATELY: Duration = Duration::from_secs(1);
 /// How long a stream that left a cohort, mostly for being slow, stays by itself.
 pub(crate) const ALONE_TIME: Duration = Duration::from_secs(10);
+/// Requests that wait for the same, from which on their sessions become a cohort: that takes two descriptors.
+pub(crate) const SESSIONS_TOGETHER_FROM: usize = 16;
+/// Requests for which a session's connection stays by itself that left a cohort for asking otherwise, or for being slow.
+pub(crate) const ALONE_REQUESTS: u8 = 8;
+/// Connections that join or leave such a cohort before others have their turn.
+pub(crate) const MOVED_AT: usize = 32;
+/// Bytes of a request that such a cohort reads: a browser's with its cookies, and a token.
+pub(crate) const REQUEST_BYTES: usize = 4 * 1024;
+/// While it expects so many requests, it reads them together.
+pub(crate) const GATHERED_FROM: usize = 16;
+/// For how long they gather then, unless an event comes.
+pub(crate) const GATHERED_FOR: Duration = Duration::from_millis(2);
 
 /// What CometD's client in Java takes at a time, by WebSocket and by a long poll: with more it fails, and asks for the same again.
 const COMETD_BYTES: [usize; 2] = [64 * 1024, 1024 * 1024];

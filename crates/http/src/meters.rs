@@ -24,6 +24,8 @@ pub(crate) struct Meters {
     pub(crate) ws: Transport,
     /// Sessions of CometD's and Faye's clients that wait for events.
     pub(crate) bayeux: Transport,
+    /// Those of them that are members of cohorts.
+    pub(crate) sessions_together: Gauge,
     /// Bodies that go on, by who reads them.
     streamed: [Transport; 4],
     requests: Requests,
@@ -66,6 +68,7 @@ impl Meters {
             jsonp: Transport::new("jsonp"),
             ws: Transport::new("ws"),
             bayeux: Transport::new("bayeux"),
+            sessions_together: gauge!("halley_sessions_together"),
             streamed: [
                 stream::Transport::Sse,
                 stream::Transport::Stream,

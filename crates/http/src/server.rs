@@ -12,6 +12,7 @@ use tokio::{net::TcpListener, task::JoinSet};
 use crate::{
     HttpConfig, connection,
     front::Front,
+    held::SessionCohorts,
     limits,
     tasks::{self, Handed},
 };
@@ -22,6 +23,7 @@ pub struct HttpServer {
     local_addr: SocketAddr,
     drain: DrainSwitch,
     seats: Seats,
+    session_cohorts: Arc<SessionCohorts>,
     task: Task,
 }
 
@@ -48,6 +50,7 @@ impl HttpServer {
         let (tasks, handed) = tasks::channel();
         let parts = (drain.clone(), tasks, seats.clone());
         let front = Front::new(hub, publisher, config, parts, env);
+        let session_cohorts = Arc::clone(front.session_cohorts());
         let accepting = Accepting {
             door,
             refusing: Arc::new(front.refusing()),
@@ -61,6 +64,7 @@ impl HttpServer {
             local_addr,
             drain: switch,
             seats,
+            session_cohorts,
             task,
         }
     }
@@ -69,6 +73,12 @@ impl HttpServer {
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.local_addr
+    }
+
+    /// How many sessions of CometD's and Faye's clients are served together with others.
+    #[must_use]
+    pub fn sessions_together(&self) -> usize {
+        self.session_cohorts.members()
     }
 
     /// Serves so many connections at a time from now on; those that are there stay.

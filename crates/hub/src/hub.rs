@@ -14,7 +14,7 @@ use halley_log::{
     ShardLog,
     quotas::{Counted, Quotas},
 };
-use halley_shard::{Revision, ShardId};
+use halley_shard::{ClientAddress, Revision, ShardId};
 use metrics::{Counter, Gauge, counter, gauge};
 use tokio::sync::Notify;
 
@@ -124,12 +124,9 @@ impl Hub {
     }
 
     /// Everything that a client subscribes to passes here, before anything of it is begun: what it may not is refused.
-    pub(crate) fn admit(
-        &self,
-        request: &SubscribeRequest,
-    ) -> Result<Option<Counted>, SubscribeError> {
+    pub(crate) fn admit(&self, client: ClientAddress) -> Result<Option<Counted>, SubscribeError> {
         let quotas = self.0.shared.quotas.get();
-        let counted = quotas.map(|quotas| quotas.subscribe(request.client));
+        let counted = quotas.map(|quotas| quotas.subscribe(client));
         Ok(counted.transpose()?.flatten())
     }
 
@@ -144,7 +141,7 @@ impl Hub {
         request: SubscribeRequest,
     ) -> Result<Subscription, SubscribeError> {
         let opened = async {
-            let counted = self.admit(&request)?;
+            let counted = self.admit(request.client)?;
             let mut opened = placing::open(&self.0.shared, request).await?;
             opened.count(counted);
             Ok(opened)

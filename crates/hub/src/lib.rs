@@ -20,6 +20,7 @@ mod part;
 mod placing;
 mod rhythm;
 mod shared_event;
+mod sharing;
 mod subscription;
 mod waves;
 
@@ -29,6 +30,7 @@ pub use history::{History, HistoryError, HistoryRequest};
 pub use hub::{Hub, HubConfig};
 pub use lookout::{Lookout, News, Told};
 pub use shared_event::SharedEvent;
+pub use sharing::Sharer;
 pub use subscription::Subscription;
 
 #[cfg(test)]

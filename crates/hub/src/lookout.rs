@@ -15,14 +15,12 @@ use std::{
 
 use bytes::Bytes;
 use halley_env::Task;
-use halley_log::quotas::Counted;
 use halley_shard::{Budget, Cursor, Interest, Retained as _, Revision, ShardId, Since};
 use tokio::sync::Notify;
 
 use crate::{
-    Delivery, Hub, SubscribeError, SubscribeRequest, Subscription,
+    Delivery, Hub, Sharer, SubscribeError, SubscribeRequest, Subscription,
     limits::{FORMS_MAX, WAVE_READERS},
-    subscription::Presence,
 };
 
 /// A reader that waits with others.
@@ -31,8 +29,7 @@ pub struct Lookout {
     post: Arc<Post>,
     /// Where it is, if not where its post begins.
     from: Option<Box<Cursor>>,
-    _presence: Presence,
-    _counted: Option<Box<Counted>>,
+    _reads: Sharer,
 }
 
 /// What all of them were waiting for.
@@ -192,8 +189,7 @@ impl Hub {
         Ok(Some(Lookout {
             from: (post.from != *from).then(|| Box::new(from.clone())),
             post,
-            _presence: Presence::new(self.shared()),
-            _counted: self.admit(request)?.map(Box::new),
+            _reads: self.share(request.client)?,
         }))
     }
 }
@@ -242,8 +238,7 @@ impl Subscription {
         Lookout {
             post,
             from: None,
-            _presence: presence,
-            _counted: counted,
+            _reads: Sharer::new(presence, counted),
         }
     }
 }

@@ -6,6 +6,7 @@
 mod dates;
 mod door;
 mod drain;
+mod gathering;
 mod line;
 mod proxies;
 mod proxy;
@@ -16,6 +17,7 @@ mod tls;
 pub use dates::Dates;
 pub use door::{Door, Entered, Guest, Rules, Silence};
 pub use drain::{Drain, DrainSwitch};
+pub use gathering::{Gathering, Spoke};
 pub use line::Line;
 pub use proxies::Proxies;
 pub use seats::{Seat, Seats};

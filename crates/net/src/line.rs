@@ -133,6 +133,12 @@ impl Line {
         self.beginning = Some(Box::new(Beginning::Heard(all)));
     }
 
+    /// Whether something was heard and not read yet.
+    #[must_use]
+    pub fn has_heard(&self) -> bool {
+        matches!(self.beginning.as_deref(), Some(Beginning::Heard(heard)) if !heard.is_empty())
+    }
+
     /// Whether what was heard and not read yet begins so.
     #[must_use]
     pub fn begins_with(&self, words: &[u8]) -> bool {

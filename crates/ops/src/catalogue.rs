@@ -92,6 +92,8 @@ pub(crate) const TABLE: &[(&str, &[Metric])] = &[
             "Connections, subscriptions and publishes that were refused, or had to wait, because a client had used up its quota"
         "halley_session_changes_total" Counter "change"
             "What this node had remembered of the sessions of CometD's and Faye's clients"
+        "halley_sessions_together" Gauge ""
+            "Sessions of CometD's and Faye's clients that are served together with others"
         "halley_notices_total" Counter "notice"
             "Requests with an unknown parameter (`parameter`) or with JSON sent as plain text (`text`) or a form in parts (`form`), which `Halley-Notice` names in the answer; token topics that mean nothing here (`mercure_topic`)"
         "halley_tokens_refused_total" Counter "reason"

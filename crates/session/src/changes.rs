@@ -3,7 +3,7 @@
 //! Invariant: the changes of one session keep the order in which they came into the queue. One that waits for room has not.
 
 use std::{
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -68,10 +68,48 @@ impl Changes {
     pub(crate) async fn make(&self, id: SessionId, change: SessionChange, env: &Env) -> Result {
         let room = match Arc::clone(&self.room).try_acquire_owned() {
             Ok(room) => room,
-            Err(_) => Box::pin(self.wait_for_room(env)).await?,
+            Err(_) => Box::pin(self.wait_for_room(1, env)).await?,
         };
         let outcome = self.add(id, change, Some(room)).await;
         outcome.unwrap_or(Err(LogError::Draining))
+    }
+
+    /// The same of [`SESSION_CHANGES_MAX`] at most, which go together.
+    pub(crate) async fn make_all(
+        &self,
+        changes: Vec<(SessionId, SessionChange)>,
+        env: &Env,
+    ) -> Vec<Result> {
+        let count = changes.len();
+        let mut room = match self.wait_for_room(count, env).await {
+            Ok(room) => room,
+            Err(error) => return vec![Err(error); count],
+        };
+        for same in changes.chunk_by(|one, next| word(&one.1) == word(&next.1)) {
+            note_made(&same[0].1, same.len());
+        }
+        let mut outcomes = Vec::with_capacity(count);
+        let waiting = changes.into_iter().map(|(id, change)| {
+            let (answer, outcome) = oneshot::channel();
+            outcomes.push(outcome);
+            Waiting {
+                id,
+                change,
+                answer,
+                room: room.split(1),
+            }
+        });
+        self.queue().waiting.extend(waiting);
+        self.come.notify_one();
+        let mut made = Vec::with_capacity(count);
+        for outcome in outcomes {
+            made.push(outcome.await.unwrap_or(Err(LogError::Draining)));
+        }
+        made
+    }
+
+    fn queue(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn add(
@@ -80,9 +118,9 @@ impl Changes {
         change: SessionChange,
         room: Option<OwnedSemaphorePermit>,
     ) -> Outcome {
-        counter!("halley_session_changes_total", "change" => word(&change)).increment(1);
+        note_made(&change, 1);
         let (answer, outcome) = oneshot::channel();
-        let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queue = self.queue();
         if room.is_none() && queue.pushed >= CHANGES_MAX {
             let _nobody_waits = answer.send(Err(overloaded()));
             return outcome;
@@ -98,10 +136,11 @@ impl Changes {
         outcome
     }
 
-    async fn wait_for_room(&self, env: &Env) -> Result<OwnedSemaphorePermit> {
+    async fn wait_for_room(&self, count: usize, env: &Env) -> Result<OwnedSemaphorePermit> {
+        let count = u32::try_from(count).map_err(|_| overloaded())?;
         tokio::select! {
             biased;
-            room = Arc::clone(&self.room).acquire_owned() => Ok(room.expect("it is never closed")),
+            room = Arc::clone(&self.room).acquire_many_owned(count) => Ok(room.expect("it is never closed")),
             () = env.clock.sleep(CHANGE_TIME) => Err(overloaded()),
         }
     }
@@ -137,7 +176,7 @@ impl Changes {
     }
 
     fn take(&self) -> Vec<Waiting> {
-        let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queue = self.queue();
         let Queue { waiting, pushed } = &mut *queue;
         let mut bytes = 0;
         let fits = |one: &&Waiting| {
@@ -150,6 +189,10 @@ impl Changes {
         *pushed -= taken.iter().filter(|one| one.room.is_none()).count();
         taken
     }
+}
+
+fn note_made(change: &SessionChange, count: usize) {
+    counter!("halley_session_changes_total", "change" => word(change)).increment(count as u64);
 }
 
 fn overloaded() -> LogError {

@@ -2,7 +2,8 @@
 //!
 //! Invariant: it names no place before what the client has, and none behind what it has not.
 
-use halley_hub::{Delivery, Told};
+use halley_hub::Delivery;
+use halley_log::Cluster;
 use halley_shard::{Interest, Retained as _, Revision, Subscribed};
 
 use crate::{
@@ -15,11 +16,11 @@ use crate::{
 impl Connecting {
     /// From where on in each shard it is the same to a client where it is, up to its place: behind what it had, and behind what
     /// it is `given` now, and where each of its subscriptions starts; in the session's own shard behind the newest of them.
-    pub(crate) fn least(
+    pub(crate) fn least<'a>(
         &self,
         record: &Record,
         begin: &Begin,
-        given: &Told,
+        given: impl Iterator<Item = &'a Delivery>,
     ) -> Vec<Option<Revision>> {
         let Ok(cluster) = self.sessions.cluster() else {
             return Vec::new();
@@ -43,21 +44,7 @@ impl Connecting {
                 *least = least.map(|least| least.max(*start));
             }
         }
-        for delivery in given.iter() {
-            let (channel, revision) = match delivery {
-                Delivery::Event { event, .. } => {
-                    (event.event().channel(), event.event().revision())
-                }
-                Delivery::Gap { gap, .. } => match &gap.subject {
-                    Interest::Channel(name) => (name, gap.revision),
-                    // It may be of any shard.
-                    Interest::Pattern(_) => return vec![None; count],
-                },
-            };
-            let shard = cluster.shards.shard_of(channel.hash64());
-            let least = &mut least[usize::from(shard.get())];
-            *least = least.map(|least| least.max(revision));
-        }
+        raise(&mut least, given, cluster);
         least
     }
 
@@ -72,5 +59,26 @@ impl Connecting {
         let number = numbers.write(&place.each, least, begin.cut, heads).await?;
         let number = i64::try_from(number).expect("it has 53 bits");
         Ok(if place.owes_gaps { -number } else { number })
+    }
+}
+
+/// Has `least` lie behind what is `given`.
+pub(crate) fn raise<'a>(
+    least: &mut [Option<Revision>],
+    given: impl Iterator<Item = &'a Delivery>,
+    cluster: Cluster,
+) {
+    for delivery in given {
+        let (channel, revision) = match delivery {
+            Delivery::Event { event, .. } => (event.event().channel(), event.event().revision()),
+            Delivery::Gap { gap, .. } => match &gap.subject {
+                Interest::Channel(name) => (name, gap.revision),
+                // It may be of any shard.
+                Interest::Pattern(_) => return least.fill(None),
+            },
+        };
+        let shard = cluster.shards.shard_of(channel.hash64());
+        let least = &mut least[usize::from(shard.get())];
+        *least = least.map(|least| least.max(revision));
     }
 }

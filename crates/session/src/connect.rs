@@ -16,6 +16,7 @@ use halley_shard::{
 
 use crate::{
     Name, Refused, Sessions,
+    cohort::alone::Counted,
     limits::{GONE_AFTER, NOTED_EVERY_MS, QUIET_TIME, READ_TIME},
     numbers::Shown,
     reading::Place,
@@ -26,8 +27,8 @@ use crate::{
     waiting::{By, Waited},
 };
 
-pub(crate) use begin::Begin;
 use begin::is_far;
+pub(crate) use begin::{Begin, came};
 
 /// A request for events.
 #[derive(Clone, Debug)]
@@ -71,20 +72,24 @@ pub struct Connecting {
     pub(crate) kept: Arc<Kept>,
     pub(crate) seated: Seated,
     /// When it came, by the clocks of this node.
-    began: Duration,
-    node_ms: u64,
+    pub(crate) began: Duration,
+    pub(crate) node_ms: u64,
     /// The place that the client's number names.
     pub(crate) shown: Option<Shown>,
     /// When it came, and when the one before it did that it confirms, if its client says no numbers: known with the first
     /// record.
-    received: Option<Box<(Received, Received)>>,
+    pub(crate) received: Option<Box<(Received, Received)>>,
+    /// What was found of its session already, and is not asked again.
+    pub(crate) looked: Option<Box<Result<Record, Refused>>>,
+    /// It counts among those of its kind that are in no cohort.
+    pub(crate) alone: Option<Counted>,
     /// There was a session when it came.
-    is_known: bool,
+    pub(crate) is_known: bool,
     /// Whether this node's own word counts for what the client was given last.
     pub(crate) word: OwnWord,
-    is_answered: bool,
+    pub(crate) is_answered: bool,
     /// If its client goes, the log is to remember where that was, behind what it has.
-    leaves_behind: Option<Received>,
+    pub(crate) leaves_behind: Option<Received>,
 }
 
 /// What a request waits for.
@@ -111,10 +116,7 @@ impl Drop for Connecting {
             }
             return;
         };
-        // A session of which nothing was noted yet is no older than its name.
-        let age_ms = self.sessions.own_age_ms(&self.asked.name);
-        let past_ms = self.node_ms.saturating_sub(after.node_ms).min(age_ms);
-        let known = Duration::from_millis(NOTED_EVERY_MS.saturating_sub(past_ms));
+        let known = self.until_noted(after);
         if !self.is_answered || known.is_zero() {
             let given = was.clone();
             let noted = SessionChange::Give { given, after };
@@ -160,6 +162,8 @@ impl Sessions {
             node_ms: clock.wall_ms(),
             shown,
             received: None,
+            looked: None,
+            alone: None,
             is_known: false,
             word: OwnWord::default(),
             is_answered: false,
@@ -188,11 +192,33 @@ impl Connecting {
         }
     }
 
+    /// Becomes the next request of its client, which has just come and is like this one otherwise.
+    pub(crate) fn ask_again(&mut self, request: &str, shown: i64) {
+        let clock = &self.sessions.env().clock;
+        request.clone_into(&mut self.asked.request);
+        self.asked.shown = shown;
+        (self.began, self.node_ms) = (clock.monotonic(), clock.wall_ms());
+        (self.received, self.word, self.is_answered) = (None, OwnWord::default(), false);
+    }
+
+    /// After how long the log is to be told again where its client is, of which it was told last by the request `after`.
+    pub(crate) fn until_noted(&self, after: Received) -> Duration {
+        // A session of which nothing was noted yet is no older than its name.
+        let age_ms = self.sessions.own_age_ms(&self.asked.name);
+        let past_ms = self.node_ms.saturating_sub(after.node_ms).min(age_ms);
+        Duration::from_millis(NOTED_EVERY_MS.saturating_sub(past_ms))
+    }
+
     /// Where its client is, once, if the log is to remember that should it go; and what that follows.
     fn leaving(&mut self) -> Option<(Given, Received)> {
         let after = self.leaves_behind.take()?;
+        Some((self.place_behind(after)?, after))
+    }
+
+    /// Where a client is that confirms, as the log notes it behind what it has of the request `after`.
+    pub(crate) fn place_behind(&self, after: Received) -> Option<Given> {
         let places = self.noted(&self.shown.as_ref()?.places);
-        let given = Given {
+        Some(Given {
             request: String::new(),
             received: Received {
                 revision: after.revision,
@@ -200,8 +226,7 @@ impl Connecting {
             },
             from: places.clone(),
             to: places,
-        };
-        Some((given, after))
+        })
     }
 
     /// Answers by the record as it is now; nothing where that has changed meanwhile. What waits is small.
@@ -235,7 +260,11 @@ impl Connecting {
 
     /// Finds out what there is to wait for, or answers at once.
     async fn look(&mut self) -> Result<Result<Box<Begun>, Answered>, Refused> {
-        let record = match self.record().await {
+        let record = match self.looked.take() {
+            Some(looked) => *looked,
+            None => self.record().await,
+        };
+        let record = match record {
             // Its client has left meanwhile, and nothing is amiss.
             Err(Refused::Unknown) if self.is_known => return Ok(Err(self.over())),
             record => record?,
@@ -254,8 +283,7 @@ impl Connecting {
         let greets = !self.asked.name.habits.acks && begin.from.is_none() && self.does_not_wait();
         if greets && record.session.is_some() {
             // If it were given something and did not hear it, nobody would know.
-            let received = self.received();
-            Box::pin(self.note_given(&begin, received, &Place::default())).await?;
+            Box::pin(self.note_given(&begin, &Place::default())).await?;
             return Ok(Err(Answered::default()));
         }
         let settling = self.settling(&begin);
@@ -309,7 +337,7 @@ impl Connecting {
             ..Answered::default()
         };
         if confirms {
-            let least = self.least(&record, &begin, &answered.given);
+            let least = self.least(&record, &begin, answered.given.iter());
             answered.number = Some(self.number(&place, &least, &begin).await?);
             return Ok(Some(answered));
         }
@@ -330,13 +358,12 @@ impl Connecting {
         if let Some(settling) = &mut settling {
             settling.forget();
         }
-        let received = self.received();
-        let noted = self.note_given(&begin, received, &place).await?;
+        let noted = self.note_given(&begin, &place).await?;
         Ok(noted.then_some(answered))
     }
 
     /// When it came, once that is known; of a client that confirms it does not matter.
-    fn received(&self) -> Received {
+    pub(crate) fn received(&self) -> Received {
         let received = self.received.as_deref();
         received.map(|(received, _)| *received).unwrap_or_default()
     }
@@ -356,12 +383,17 @@ impl Connecting {
         settling.map(Box::new)
     }
 
+    /// When its time is over.
+    pub(crate) fn ends(&self) -> Duration {
+        self.began + self.asked.wait
+    }
+
     /// For how long it may still wait.
     pub(crate) fn left(&self) -> Duration {
         let now = self.sessions.env().clock.monotonic();
         match self.sessions.leaves() {
             true => Duration::ZERO,
-            false => (self.began + self.asked.wait).saturating_sub(now),
+            false => self.ends().saturating_sub(now),
         }
     }
 
@@ -419,26 +451,26 @@ impl Connecting {
         places[..most].to_vec()
     }
 
-    /// Has the log remember what a client is about to be given that confirms nothing; whether it does.
-    async fn note_given(
-        &mut self,
-        begin: &Begin,
-        received: Received,
-        place: &Place,
-    ) -> Result<bool, Refused> {
+    /// What a client that confirms nothing is about to be given, as the log notes it.
+    pub(crate) fn batch(&mut self, from: Option<&[Revision]>, place: &Place) -> Given {
         self.seated.was = None;
         let each = place.each.iter().map(|at| at.unwrap_or_default());
-        let given = Given {
+        Given {
             request: match self.asked.request.len() {
                 ..=REQUEST_BYTES_MAX => self.asked.request.clone(),
                 _ => String::new(),
             },
-            received,
-            from: self.noted(begin.from.as_deref().unwrap_or_default()),
+            received: self.received(),
+            from: self.noted(from.unwrap_or_default()),
             to: each
                 .chain(place.owes_gaps.then_some(Revision::ZERO))
                 .collect(),
-        };
+        }
+    }
+
+    /// Has the log remember that; whether it does.
+    async fn note_given(&mut self, begin: &Begin, place: &Place) -> Result<bool, Refused> {
+        let given = self.batch(begin.from.as_deref(), place);
         let after = begin.after;
         let noted = SessionChange::Give { given, after };
         let env = self.sessions.env();

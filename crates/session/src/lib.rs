@@ -8,6 +8,7 @@
 //! subscription that was added behind it has given nothing yet, and begins where it was asked for.
 
 mod changes;
+mod cohort;
 mod confirming;
 mod connect;
 mod heads;
@@ -22,6 +23,7 @@ mod sessions;
 mod settling;
 mod waiting;
 
+pub use cohort::{Apart, Batch, Cohort, Fit, Kind, Left};
 pub use connect::{Answered, Asked, Connecting};
 pub use name::{Habits, Name};
 pub use replay::Begins;

@@ -42,6 +42,10 @@ pub(crate) const CUT_TIME: Duration = Duration::from_secs(10 * 60);
 pub(crate) const CUT_EVERY: Duration = Duration::from_millis(50);
 /// Cuts that a node knows: sessions that are far apart need one each.
 pub(crate) const CUTS_KNOWN: usize = 256;
+/// A cohort with room for more members than this ends when few are left, which gives its memory back.
+pub(crate) const COHORT_PLACES_KEPT: usize = 1_024;
+/// Few: less than one in so many.
+pub(crate) const COHORT_PLACES_USED: usize = 8;
 
 const _: () = assert!(
     CUT_TIME.as_millis() as u64 + halley_shard::limits::SESSION_MS < halley_shard::limits::CUT_MS

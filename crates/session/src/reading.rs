@@ -187,8 +187,21 @@ impl Wants {
         }
     }
 
+    /// Whether whoever has all their events behind `since` and up to `now` can serve them, and tell their client that it is there.
+    pub(crate) fn lie_between(&self, cluster: Cluster, since: &Cursor, now: &Cursor) -> bool {
+        let first = self.begin(cluster);
+        let is_kept = |(shard, at): &(ShardId, Revision)| first.get(*shard) >= Some(*at);
+        let has_begun = |want: &Want| {
+            let mut shards = cluster.shards.ids().filter(|id| want.is_in(*id, cluster));
+            shards.all(|shard| now.get(shard) >= Some(want.after(shard)))
+        };
+        since.positions().iter().all(is_kept)
+            && self.list.iter().all(has_begun)
+            && self.is_reached(&place_of(cluster, now))
+    }
+
     /// Whether this was not given before.
-    fn is_new(&self, delivery: &Delivery, cluster: Cluster) -> bool {
+    pub(crate) fn is_new(&self, delivery: &Delivery, cluster: Cluster) -> bool {
         let (channel, revision) = match delivery {
             Delivery::Event { event, .. } => (event.event().channel(), event.event().revision()),
             Delivery::Gap { gap, .. } => match &gap.subject {

@@ -80,7 +80,7 @@ impl Connecting {
 
 /// Whether a client that numbers its messages sent `next` right behind `last`, whatever the base of its numbers: the last digit
 /// is one more, and all others are the same.
-fn follows(last: &str, next: &str) -> bool {
+pub(crate) fn follows(last: &str, next: &str) -> bool {
     // As they came: some write them as text.
     let [last, next] = [last, next].map(|id| id.strip_suffix('"').unwrap_or(id).as_bytes());
     let (Some((digit, last)), Some((one_more, next))) = (last.split_last(), next.split_last())

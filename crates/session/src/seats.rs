@@ -7,9 +7,12 @@ use std::{
     future::poll_fn,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU8, Ordering::AcqRel},
+        atomic::{
+            AtomicU8,
+            Ordering::{AcqRel, Acquire},
+        },
     },
-    task::{Context, Poll},
+    task::{Context, Poll, Waker},
     time::Duration,
 };
 
@@ -22,6 +25,7 @@ use tokio::sync::{self, Notify};
 use crate::{
     changes::Changes,
     limits::{ANSWERED_MAX, BEHIND_MAX, GONE_NOTED_MAX, READ_TIME, WATCH_EVERY},
+    numbers::Shown,
 };
 
 /// The seats of one shard's sessions.
@@ -49,6 +53,8 @@ pub(crate) struct Seat {
     /// What he has not heard yet.
     told: AtomicU8,
     waker: AtomicWaker,
+    /// What his client confirmed last, of one who keeps his seat from request to request.
+    place: Mutex<Option<Arc<Shown>>>,
 }
 
 /// Why somebody waits no longer.
@@ -65,6 +71,37 @@ impl Seat {
     fn tell(&self, word: Word) {
         self.told.fetch_or(word as u8, AcqRel);
         self.waker.wake();
+    }
+
+    /// Whether this was told, and is still to be taken.
+    pub(crate) fn has(&self, word: Word) -> bool {
+        self.told.load(Acquire) & word as u8 != 0
+    }
+
+    /// The same of any word.
+    pub(crate) fn has_any(&self) -> bool {
+        self.told.load(Acquire) != 0
+    }
+
+    /// Has `waker` woken by the next word.
+    pub(crate) fn listen(&self, waker: &Waker) {
+        self.waker.register(waker);
+    }
+
+    /// His client has confirmed this: whoever takes his seat is told.
+    pub(crate) fn note_place(&self, place: &Arc<Shown>) {
+        *self.place.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(place));
+    }
+
+    fn place(&self) -> Option<Box<Given>> {
+        let place = self.place.lock().unwrap_or_else(PoisonError::into_inner);
+        let places = &place.as_ref()?.places;
+        Some(Box::new(Given {
+            request: String::new(),
+            received: Received::default(),
+            from: places.clone(),
+            to: places.clone(),
+        }))
     }
 
     /// Whether this was told since it was asked last.
@@ -133,6 +170,7 @@ impl Seats {
         let before = state.seats.insert(id, Arc::clone(&seat));
         let was = state.answered.remove(&id).map(|answered| answered.was);
         drop(state);
+        let was = before.as_ref().and_then(|before| before.place()).or(was);
         match before {
             Some(before) => before.tell(Word::Released),
             None => self.come.notify_one(),

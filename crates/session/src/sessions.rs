@@ -23,6 +23,7 @@ use thiserror::Error;
 use crate::{
     Habits, Name,
     changes::Changes,
+    cohort::alone::Alone,
     heads::Heads,
     limits::{AGAIN, LEADER_TIME, READ_TIME, STARTED_WITHIN, WATCH_EVERY},
     numbers::Numbers,
@@ -53,12 +54,13 @@ pub(crate) struct Kept {
     pub(crate) shard: ShardId,
     pub(crate) seats: Arc<Seats>,
     pub(crate) changes: Arc<Changes>,
+    pub(crate) alone: Arc<Alone>,
     heads: Heads,
     _tasks: [Task; 2],
 }
 
 /// What is remembered of a session.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Record {
     pub(crate) session: Option<Arc<Session>>,
     pub(crate) idle_ms: u64,
@@ -214,6 +216,7 @@ impl Sessions {
                 shard,
                 seats,
                 changes,
+                alone: Arc::default(),
                 heads: Heads::default(),
                 _tasks: tasks,
             })

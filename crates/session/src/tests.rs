@@ -1,6 +1,7 @@
 //! Two nodes over one log, and clients that wander between them. Time is paused.
 
 mod clocks;
+mod cohort;
 mod lagging;
 mod model;
 mod reloaded;
@@ -28,6 +29,8 @@ const LONG: Duration = Duration::from_secs(25);
 struct Nodes {
     publisher: Publisher,
     each: [Sessions; 2],
+    /// Where requests are served in cohorts.
+    cohorts: Option<[cohort::Serving; 2]>,
 }
 
 fn nodes(shards: u16) -> Nodes {
@@ -49,11 +52,22 @@ fn nodes_with(shards: u16, settings: Settings) -> Nodes {
     };
     Nodes {
         each: [node(), node()],
+        cohorts: None,
         publisher,
     }
 }
 
 impl Nodes {
+    fn in_cohorts(self) -> Self {
+        let cohorts = Some(Default::default());
+        Self { cohorts, ..self }
+    }
+
+    /// What the first node's cohorts have answered.
+    fn counted(&self) -> cohort::Counted {
+        self.cohorts.as_ref().expect("there are some")[0].counted()
+    }
+
     async fn publish(&self, channel: &str, data: u64) {
         let publication = Publication {
             channel: ChannelName::parse(channel).expect("a name"),
@@ -79,7 +93,10 @@ impl Nodes {
 
     /// Asks a node for events.
     async fn connect(&self, node: usize, asked: Asked) -> Result<Answered, Refused> {
-        self.each[node].connect(asked).await
+        match &self.cohorts {
+            Some(cohorts) => cohorts[node].connect(&self.each[node], asked).await,
+            None => self.each[node].connect(asked).await,
+        }
     }
 
     async fn subscribe(&self, node: usize, name: &Name, to: &[&str]) {

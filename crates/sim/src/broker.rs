@@ -37,7 +37,7 @@ use crate::{
 /// A cluster that is not whole this long after the last fault hangs.
 const WHOLE_WITHIN: Duration = Duration::from_secs(180);
 /// Clients that have a session; the first confirms what it gets.
-const SESSIONS: u64 = 2;
+const SESSIONS: u64 = 4;
 /// Violations that the line of a failed run names.
 const NAMED: usize = 3;
 

@@ -24,6 +24,7 @@ mod publishers;
 mod readers;
 mod receiving;
 mod recorder;
+mod regular;
 mod seeded;
 mod sessions;
 mod silence;

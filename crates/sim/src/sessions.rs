@@ -1,4 +1,5 @@
-//! Clients that can hold no cursor: they have a session, and ask a replica or an edge for its events, each time another one.
+//! Clients that can hold no cursor: they have a session, and ask a replica or an edge for its events, each time another one, or
+//! mostly the same.
 //!
 //! Invariant: of each channel every event comes once and in order, or its loss is told; a client that confirms nothing may
 //! be given one again, marked. No session ends by itself.
@@ -7,15 +8,17 @@ use std::{collections::BTreeMap, rc::Rc, time::Duration};
 
 use halley_env::Rng as _;
 use halley_hub::Delivery;
-use halley_session::{Answered, Asked, Habits, Name, Refused};
+use halley_session::{Answered, Asked, Cohort, Habits, Name, Refused};
 use halley_shard::{
     Budget, ChannelName, ChannelPattern, ClientAddress, Interest, Retained as _, Revision,
 };
 
-use crate::{broker::Broker, node::Role, publishers, readers, seeded::SeededRng};
+use crate::{broker::Broker, node::Role, publishers, readers, regular, seeded::SeededRng};
 
 /// Of a hundred answers, those that do not arrive.
 const LOST: u64 = 15;
+/// Of a hundred requests of a regular client, those that go where the last one went.
+const SAME_NODE: u64 = 85;
 /// How long a client waits for events, at most.
 const WAIT: Duration = Duration::from_secs(2);
 
@@ -23,13 +26,14 @@ const WAIT: Duration = Duration::from_secs(2);
 pub(crate) async fn run(broker: Rc<Broker>, number: u64) -> Result<(), String> {
     let confirms = number.is_multiple_of(2);
     let rng = SeededRng::new(broker.plan.seed ^ (0x7365_7373 + number));
-    let mut client = Client::begin(Rc::clone(&broker), rng, confirms).await;
+    let mut client = Client::begin(Rc::clone(&broker), rng, (confirms, number >= 2)).await;
     while !broker.calm() {
         client.ask(WAIT).await?;
-        tokio::time::sleep(client.rng.millis(0, 200)).await;
+        client.pause().await;
     }
     // Faults are over: everything comes.
     while !client.ask(2 * WAIT).await? || client.failed {}
+    client.member = None;
     client.has_all().await
 }
 
@@ -41,6 +45,9 @@ struct Client {
     /// Most of an answer.
     items: usize,
     confirms: bool,
+    /// It keeps its connection; and the node at which it is a cohort's member.
+    is_regular: bool,
+    member: Option<(Role, Cohort<()>)>,
     shown: i64,
     requests: u64,
     /// The last answer did not arrive.
@@ -52,7 +59,11 @@ struct Client {
 }
 
 impl Client {
-    async fn begin(broker: Rc<Broker>, rng: SeededRng, confirms: bool) -> Self {
+    async fn begin(
+        broker: Rc<Broker>,
+        rng: SeededRng,
+        (confirms, is_regular): (bool, bool),
+    ) -> Self {
         // All of a run read the same, so that some wait together.
         let common = SeededRng::new(broker.plan.seed ^ 0x7265_6164);
         let pattern = ["/**", "/c0/*", "/c1/*"][common.place(3)];
@@ -67,6 +78,8 @@ impl Client {
             interests,
             items: common.between(1, 20) as usize,
             confirms,
+            is_regular,
+            member: None,
             shown: 0,
             requests: 0,
             failed: true,
@@ -76,15 +89,32 @@ impl Client {
     }
 
     fn who(&self) -> &'static str {
-        match self.confirms {
-            true => "a session that confirms",
-            false => "a session",
+        match (self.is_regular, self.confirms) {
+            (false, true) => "a session that confirms",
+            (false, false) => "a session",
+            (true, true) => "a regular session that confirms",
+            (true, false) => "a regular session",
+        }
+    }
+
+    /// Between two requests; nothing is kept of a node that goes meanwhile.
+    async fn pause(&mut self) {
+        let pause = tokio::time::sleep(self.rng.millis(0, 200));
+        let Some((role, _)) = &self.member else {
+            return pause.await;
+        };
+        tokio::select! {
+            biased;
+            () = role.process.gone() => self.member = None,
+            () = pause => {}
         }
     }
 
     /// Asks for events once; whether none came although it waited for them.
     async fn ask(&mut self, wait: Duration) -> Result<bool, String> {
-        let Some(role) = self.broker.pick(&self.rng) else {
+        let member = self.member.take().filter(|_| self.rng.chance(SAME_NODE));
+        let (role, cohort) = member.unzip();
+        let Some(role) = role.or_else(|| self.broker.pick(&self.rng)) else {
             tokio::time::sleep(Duration::from_millis(100)).await;
             return Ok(false);
         };
@@ -105,12 +135,7 @@ impl Client {
                 scanned: 1_000,
             },
         };
-        let asking = role.sessions.connect(asked);
-        let answered = tokio::select! {
-            biased;
-            () = role.process.gone() => None,
-            answered = role.process.does(asking) => Some(answered),
-        };
+        let answered = self.connect(&role, cohort, asked).await;
         let is_lost = !self.broker.calm() && self.rng.chance(LOST);
         let node = role.node;
         let told = match &answered {
@@ -141,10 +166,36 @@ impl Client {
         }
         if !self.confirms && !self.has_waited {
             // Before it has ever waited it cannot say that an answer did not arrive: it begins anew.
-            let (rng, confirms) = (SeededRng::new(self.rng.next_u64()), self.confirms);
-            *self = Self::begin(Rc::clone(&self.broker), rng, confirms).await;
+            let (rng, habits) = (
+                SeededRng::new(self.rng.next_u64()),
+                (false, self.is_regular),
+            );
+            self.member = None;
+            *self = Self::begin(Rc::clone(&self.broker), rng, habits).await;
         }
         Ok(false)
+    }
+
+    /// What a node answers; nothing where it goes first.
+    async fn connect(
+        &mut self,
+        role: &Role,
+        mut cohort: Option<Cohort<()>>,
+        asked: Asked,
+    ) -> Option<Result<Answered, Refused>> {
+        let asking = Box::pin(async {
+            match self.is_regular {
+                true => regular::connect(&role.sessions, &mut cohort, asked).await,
+                false => role.sessions.connect(asked).await,
+            }
+        });
+        let answered = tokio::select! {
+            biased;
+            () = role.process.gone() => return None,
+            answered = role.process.does(asking) => answered,
+        };
+        self.member = cohort.map(|cohort| (role.clone(), cohort));
+        Some(answered)
     }
 
     fn take(&mut self, answered: &Answered) -> Result<(), String> {

@@ -16,7 +16,7 @@ use std::{
 use halley_env::BoxFuture;
 use halley_hub::Subscription;
 use halley_shard::Interest;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::websocket::Sockets;
 use crate::{front::Front, limits::COHORT_MEMBERS};
@@ -64,6 +64,16 @@ impl Cohorts {
             turns: Semaphore::new(workers),
             workers,
         }
+    }
+
+    /// So many may write at a time.
+    pub(crate) fn workers(&self) -> usize {
+        self.workers
+    }
+
+    /// Waits until it may be written for a slice.
+    pub(crate) async fn turn(&self) -> Option<SemaphorePermit<'_>> {
+        self.turns.acquire().await.ok()
     }
 }
 

@@ -30,7 +30,7 @@ use crate::{
 };
 
 pub(crate) use browsers::{Browsers, browser_of};
-pub(crate) use exchange::{Connect, Exchange, Wrong};
+pub(crate) use exchange::{Connect, Exchange, Regular, Wrong, usual_answer, write_events};
 
 /// What its answers are counted as.
 pub(crate) const LABEL: &str = "bayeux";

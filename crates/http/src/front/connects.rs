@@ -45,11 +45,18 @@ impl Manner {
 
     /// The same of a list, in bytes, for a connection that goes on.
     pub(crate) fn written(&self, front: &Front, list: &[u8]) -> Bytes {
+        let (date, mut whole) = (bare::date_line(front.env.clock.wall_ms()), Vec::new());
+        self.write(front, &date, &[list], &mut whole);
+        whole.into()
+    }
+
+    /// Appends that, of a list in parts.
+    pub(crate) fn write(&self, front: &Front, date: &str, list: &[&[u8]], out: &mut Vec<u8>) {
         let head = self.head.get_or_init(|| {
             let answer = front.complete(&self.asked, in_json(Vec::new()));
             bare::undated_head(&answer, false).into()
         });
         front.meters.note_request(LABEL, StatusCode::OK.as_u16());
-        bare::with_body(head, front.env.clock.wall_ms(), list)
+        bare::write_with_body(head, date, list, out);
     }
 }

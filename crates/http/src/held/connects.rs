@@ -2,9 +2,8 @@
 //!
 //! Invariant: a head is kept only where nothing in it says who asks, or for whom a proxy does.
 
-use std::{future::ready, sync::Arc};
+use std::{future::ready, ops::Range, sync::Arc};
 
-use bytes::Bytes;
 use halley_auth::{Caller, Who};
 use halley_wire::bayeux;
 
@@ -28,11 +27,10 @@ const TELLING: [&str; 4] = [
 const FORM: &[u8] = b"application/x-www-form-urlencoded";
 
 /// The next request, as it came.
-struct Heard {
-    browser: Option<String>,
-    body: Bytes,
-    /// All of it.
-    bytes: usize,
+pub(super) struct Heard {
+    pub(super) browser: Option<String>,
+    /// With it the request ends.
+    pub(super) body: Range<usize>,
 }
 
 impl Questions<Manner> {
@@ -49,7 +47,7 @@ impl Questions<Manner> {
 
 impl Repeated<Manner> {
     /// The request that `heard` begins with, if all of it is there and its head is this one.
-    fn next(&self, heard: &Bytes) -> Option<Heard> {
+    pub(super) fn next(&self, heard: &[u8]) -> Option<Heard> {
         let (mut browser, mut length) = (None, None);
         let begin = self.again(heard, |what, text| {
             let text = std::str::from_utf8(text).unwrap_or_default();
@@ -60,10 +58,9 @@ impl Repeated<Manner> {
             }
         })?;
         let bytes = begin.checked_add(length?)?;
-        (bytes <= heard.len()).then(|| Heard {
+        (bytes <= heard.len()).then_some(Heard {
             browser,
-            body: heard.slice(begin..bytes),
-            bytes,
+            body: begin..bytes,
         })
     }
 }
@@ -71,7 +68,7 @@ impl Repeated<Manner> {
 impl Held {
     /// Takes up the next request, if a session's client asks for more as it did before.
     pub(super) async fn is_asked_for_more(&mut self) -> bool {
-        let Waiting::Told(Some(asked)) = &self.waiting else {
+        let Waiting::Told(Some(asked), _) = &self.waiting else {
             return false;
         };
         let (asked, front) = (Arc::clone(asked), Arc::clone(&self.client.front));
@@ -81,14 +78,15 @@ impl Held {
         let Some(next) = asked.next(&self.heard).filter(|_| is_served) else {
             return false;
         };
-        let message = match bayeux::parse(&next.body, &front.config().limits) {
-            Ok(mut messages) if messages.len() == 1 => messages.remove(0),
-            _ => return false,
-        };
+        let message =
+            match bayeux::parse(&self.heard.slice(next.body.clone()), &front.config().limits) {
+                Ok(mut messages) if messages.len() == 1 => messages.remove(0),
+                _ => return false,
+            };
         if !message.waits() {
             return false;
         }
-        drop((next.body, self.heard.split_to(next.bytes)));
+        drop(self.heard.split_to(next.body.end));
         let who = Who {
             address: self.client.from.into(),
             caller: Caller::default(),

@@ -16,7 +16,10 @@ use halley_http::HttpConfig;
 use halley_wire::request::interest;
 use serde_json::{Value, json};
 
-use crate::harness::{Growing, HANDSHAKE, Node, Socket, Stream};
+use crate::{
+    harness::{Growing, HANDSHAKE, Node, Socket, Stream},
+    regulars::{Regular, until_together},
+};
 
 const SECRET: &str = r#"{"kty":"oct","k":"AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8"}"#;
 
@@ -566,4 +569,50 @@ async fn a_token_with_more_rights_than_a_session_keeps_is_refused_by_name() {
     for part in ["the rights of the token", " 2048 ", "patterns"] {
         assert!(detail.contains(part), "{error}");
     }
+}
+
+#[tokio::test]
+async fn sessions_that_are_served_together_read_for_as_long_as_their_tokens_count() {
+    let keys = Keyring::default();
+    let slot = keys.add(KeySet::parse(SECRET).expect("a secret"));
+    let anybody = Template::parse("/a").expect("a channel");
+    let auth = AuthConfig {
+        keys,
+        anonymous: Templates([Vec::new(), vec![anybody], Vec::new()]),
+        ..AuthConfig::default()
+    };
+    let node = Node::configured(HttpConfig {
+        access: Access::new(auth, Env::system()),
+        streams_together_from: 1,
+        ..HttpConfig::default()
+    })
+    .await;
+    let mut all = Vec::new();
+    for (subject, seconds) in [("anna", 600), ("ben", 600), ("carl", 20)] {
+        let token = token(subject, seconds, &["subscribe /a"]);
+        let ext = json!({"ack": true, "authentication": {"token": token}});
+        all.push(Regular::on(node.connect().await, ext).await);
+    }
+    for data in 0..3 {
+        for one in &mut all {
+            one.wait().await;
+        }
+        // Whose token ends within a request's time stays by himself.
+        until_together(&node, 2).await;
+        node.publish("/a", &data.to_string()).await;
+        for one in &mut all {
+            assert_eq!(one.hears().await, [data]);
+        }
+    }
+    let [anna, ben, _] = &mut all[..] else {
+        panic!("there are three")
+    };
+    ben.ext = anna.ext.clone();
+    ben.wait().await;
+    assert_eq!(ben.told().await.1["successful"], false, "another's token");
+    anna.wait().await;
+    until_together(&node, 1).await;
+    slot.renew(KeySet::parse(&SECRET.replace("AAEC", "BAEC")).expect("another secret"));
+    let (data, last, _) = anna.told().await;
+    assert!(data.is_empty() && last["successful"] == false, "{last}");
 }

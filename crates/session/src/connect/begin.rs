@@ -17,9 +17,9 @@ pub(crate) struct Begin {
     pub(crate) as_of: Places,
     /// The cut of its number.
     pub(crate) cut: u64,
-    pub(super) again: bool,
+    pub(crate) again: bool,
     /// The log knows that, or it was given nothing.
-    pub(super) is_settled: bool,
+    pub(crate) is_settled: bool,
     /// When the request came whose answer it had last, if it confirms nothing.
     pub(super) after: Received,
 }
@@ -37,7 +37,7 @@ impl Begin {
 
 impl Connecting {
     /// Behind what the log has to remember where a client is that confirms; nothing where it knows that already.
-    pub(super) fn forgets(&self, record: &Record) -> Option<Received> {
+    pub(crate) fn forgets(&self, record: &Record) -> Option<Received> {
         let shown = self.shown.as_ref()?;
         let given = record.session.as_deref()?.given.as_ref();
         let is_known = given.is_some_and(|given| given.to == shown.places);
@@ -78,7 +78,7 @@ impl Connecting {
         let given = session.and_then(|session| session.given.as_ref());
         let before = given.map(|given| given.received);
         let before = before.unwrap_or_default();
-        let came = || Box::new((came(record, self.node_ms, before), before));
+        let came = || Box::new((came(record.as_of, self.node_ms, before), before));
         let (received, confirmed) = **self.received.get_or_insert_with(came);
         let quiet = self.quiet_since(before);
         let Some(given) = given else {
@@ -126,13 +126,12 @@ impl Connecting {
     }
 }
 
-/// When a request came that finds this record: later than the one `before` it.
-fn came(record: &Record, node_ms: u64, before: Received) -> Received {
+/// When a request came that finds its session's shard at `revision`: later than the one `before` it.
+pub(crate) fn came(revision: Revision, node_ms: u64, before: Received) -> Received {
     let next = Received {
         revision: before.revision,
         node_ms: before.node_ms + 1,
     };
-    let revision = record.as_of;
     next.max(Received { revision, node_ms })
 }
 

@@ -140,6 +140,7 @@ async fn a_loss_is_told_by_a_node_that_hears_of_it_late() {
         // The first node begins to read what is left: of what it has seen come, nothing would be lost yet.
         let greeting = node(Arc::clone(&log));
         let nodes = Nodes {
+            cohorts: None,
             each: [node(log), node(Arc::new(late))],
             publisher: publisher.clone(),
         };
@@ -202,6 +203,7 @@ async fn who_repeats_a_request_is_not_told_of_nothing_by_a_node_that_is_cut_off(
         Sessions::new(hub, publisher.clone(), env.clone())
     };
     let nodes = Nodes {
+        cohorts: None,
         each: [node(Arc::clone(&log)), node(Arc::new(cut_off))],
         publisher: publisher.clone(),
     };

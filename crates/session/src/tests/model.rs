@@ -29,6 +29,10 @@ type Since = BTreeMap<&'static str, usize>;
 
 async fn client(nodes: &Nodes, published: &Published, acks: bool, seed: u64) {
     let mut seeded = Seeded(seed);
+    // In cohorts all of a run ask for the same in the end, and mostly at the first node.
+    let is_regular = nodes.cohorts.is_some();
+    let mut wishes = Seeded(seed % 1_000);
+    let (subscribes_until, seldom) = if is_regular { (12, 8) } else { (40, 3) };
     let name = nodes.open(acks).await;
     let mut since = Since::new();
     // How many it had when it was asked for.
@@ -40,9 +44,14 @@ async fn client(nodes: &Nodes, published: &Published, acks: bool, seed: u64) {
         if step >= 60 && is_quiet {
             break;
         }
-        if step < 40 && seeded.below(4) == 0 {
+        let subscribes = if is_regular {
+            step % 4 == 0
+        } else {
+            seeded.below(4) == 0
+        };
+        if step < subscribes_until && subscribes {
             let all = [&CHANNELS[..], &PATTERNS[..]].concat();
-            let one = all[seeded.below(all.len())];
+            let one = all[wishes.below(all.len())];
             let matches = |channel: &str| {
                 interest(one).matches(&ChannelName::parse(channel).expect("a name"))
             };
@@ -69,11 +78,12 @@ async fn client(nodes: &Nodes, published: &Published, acks: bool, seed: u64) {
             false => Duration::from_secs(5),
         };
         let asked = asked(&name, request, shown, wait);
-        let answered = nodes.connect(seeded.below(2), asked).await;
+        let node = usize::from(seeded.below(if is_regular { seldom } else { 2 }) == 0);
+        let answered = nodes.connect(node, asked).await;
         let answered = answered.expect("an answer");
         // Whoever confirms nothing, and has not waited since it subscribed first, cannot say that an answer did not arrive.
         has_waited |= !wait.is_zero() && !since.is_empty();
-        failed = step < 50 && (acks || has_waited) && seeded.below(3) == 0;
+        failed = step < 50 && (acks || has_waited) && seeded.below(seldom) == 0;
         if failed {
             // Some notice that at once, others after a while.
             tokio::time::sleep(Duration::from_millis(seeded.below(3) as u64 * 300)).await;
@@ -105,31 +115,45 @@ async fn client(nodes: &Nodes, published: &Published, acks: bool, seed: u64) {
     }
 }
 
+/// Publishes while so many clients ask, every other of which confirms.
+async fn run(nodes: &Nodes, seed: u64, clients: u64) {
+    let published = Published::default();
+    let publishing = async {
+        let mut seeded = Seeded(seed);
+        for data in 0..200 {
+            let channel = CHANNELS[seeded.below(CHANNELS.len())];
+            nodes.publish(channel, data).await;
+            published
+                .lock()
+                .expect("a lock")
+                .entry(channel)
+                .or_default()
+                .push(data);
+            tokio::time::sleep(Duration::from_millis(seeded.below(40) as u64)).await;
+        }
+    };
+    let client = |one: u64| client(nodes, &published, one.is_multiple_of(2), seed + 1_000 * one);
+    tokio::join!(publishing, join_all((0..clients).map(client)));
+}
+
 #[tokio::test(start_paused = true)]
 async fn clients_that_wander_get_everything_once_and_in_order() {
     for seed in 0..60 {
-        let nodes = nodes([1, 2, 4, 16][seed as usize % 4]);
-        let published = Published::default();
-        let publishing = async {
-            let mut seeded = Seeded(seed);
-            for data in 0..200 {
-                let channel = CHANNELS[seeded.below(CHANNELS.len())];
-                nodes.publish(channel, data).await;
-                published
-                    .lock()
-                    .expect("a lock")
-                    .entry(channel)
-                    .or_default()
-                    .push(data);
-                tokio::time::sleep(Duration::from_millis(seeded.below(40) as u64)).await;
-            }
-        };
-        let clients = async {
-            tokio::join!(
-                client(&nodes, &published, true, seed),
-                client(&nodes, &published, false, seed + 1_000),
-            )
-        };
-        tokio::join!(publishing, clients);
+        run(&nodes([1, 2, 4, 16][seed as usize % 4]), seed, 2).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn so_do_those_that_are_served_in_cohorts() {
+    let (mut stayed, mut among_others) = (0, 0);
+    for seed in 0..60 {
+        let nodes = nodes([1, 2, 4, 16][seed as usize % 4]).in_cohorts();
+        run(&nodes, seed, 8).await;
+        stayed += nodes.counted().stayed;
+        among_others += nodes.counted().among_others;
+    }
+    assert!(
+        stayed > 5_000 && among_others > 3_000,
+        "{stayed}, {among_others}"
+    );
 }

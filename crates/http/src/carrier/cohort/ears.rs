@@ -41,12 +41,12 @@ impl Ears {
     }
 
     /// Waits until somebody has news. Cancel-safe.
-    pub(super) async fn came(&self) {
+    pub(crate) async fn came(&self) {
         self.came.notified().await;
     }
 
     /// Some of them that have, at most `count`.
-    pub(super) fn take(&self, count: usize) -> Vec<Arc<Ear>> {
+    pub(crate) fn take(&self, count: usize) -> Vec<Arc<Ear>> {
         let mut news = self.news();
         let rest = news.len().saturating_sub(count);
         let taken = news.split_off(rest);
@@ -65,7 +65,7 @@ impl Ears {
 
 impl Ear {
     /// The number of its member.
-    pub(super) fn number(&self) -> usize {
+    pub(crate) fn number(&self) -> usize {
         self.number.load(Relaxed)
     }
 

@@ -31,7 +31,7 @@ type Waiting = BTreeMap<String, BTreeMap<SessionId, usize>>;
 
 /// A request that waits.
 #[derive(Debug)]
-pub(super) struct Held {
+pub(crate) struct Held {
     browsers: Browsers,
     browser: String,
     session: SessionId,

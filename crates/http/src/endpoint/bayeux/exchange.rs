@@ -24,7 +24,7 @@ use crate::{
 mod connecting;
 mod publishing;
 
-pub(crate) use connecting::Connect;
+pub(crate) use connecting::{Connect, Regular, usual_answer, write_events};
 
 /// Channels between a client and a server: nobody else reads them, and here nobody does.
 const SERVICE: &str = "/service/";

@@ -2,37 +2,34 @@
 //!
 //! Invariant: one that waits holds little beside its session's place among those that wait for the same.
 
-use std::{
-    future::poll_fn,
-    pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-    task::Poll,
-    time::Duration,
-};
+mod regular;
+mod right;
+
+use std::{future::poll_fn, pin::pin, sync::Arc, task::ready, time::Duration};
 
 use bytes::Bytes;
-use halley_auth::{Caller, Ended, Lease};
 use halley_env::BoxFuture;
 use halley_hub::{Delivery, Told as Given};
-use halley_session::{Answered, Asked, Connecting, Name};
+use halley_session::{Answered, Asked, Connecting};
 use halley_shard::Retained as _;
 use halley_wire::{
     Rejection,
     bayeux::{self, Acks, Message, RawValue, Reconnect},
 };
 
-use super::{Exchange, Told, Way, Wrong, advice, caller_of, present, write};
+use super::{Exchange, Told, Way, Wrong, advice, present, write};
 use crate::{
     carrier::streamed::retry_ms,
-    endpoint::{bayeux::browsers::Held, poll::over},
+    endpoint::bayeux::browsers::Held,
     front::Front,
     limits::{RENEWAL_TIME, RETRY_LATER_MS, bayeux_budget},
     meters::{self, ANSWERED},
     reject::Reject,
 };
+
+use regular::Same;
+pub(crate) use regular::{Regular, usual_answer};
+use right::Right;
 
 /// After how many milliseconds a client asks again whose requests do not wait.
 const CROWDED_MS: u64 = 2_000;
@@ -53,9 +50,9 @@ pub(crate) struct Connect {
 /// Most of it.
 struct Waits {
     connecting: Connecting,
-    /// How long it may read; and whether that is in question just now, where it has an end.
-    over: BoxFuture<'static, Ended>,
-    in_question: Option<Arc<AtomicBool>>,
+    right: Right,
+    /// Of a usual one, until somebody waits for it.
+    same: Option<Box<Same>>,
     counted: meters::Held,
 }
 
@@ -79,6 +76,10 @@ impl Exchange {
             Ok(connect) => connect,
             Err(wrong) => return listed(&self.front, &message, Err(wrong), came).map(Err),
         };
+        let longest = self.front.config().bayeux.timeout + RENEWAL_TIME;
+        if matches!(self.way, Way::Requests(_)) && connect.waits.right.lasts(came.1, longest) {
+            connect.waits.same = Same::of(&message);
+        }
         connect.id = message.id.take();
         let clocks = message.clocks.take();
         connect.clocks = clocks.map(|asked| Box::new(Clocks { asked, came }));
@@ -137,21 +138,17 @@ impl Exchange {
             let now = self.front.env().clock.monotonic();
             asked.wait = in_time(asked.wait, lease.due().saturating_sub(now));
         }
-        let in_question = lease.is_some().then(Arc::<AtomicBool>::default);
-        let over: BoxFuture<'static, Ended> = match &in_question {
-            Some(in_question) => {
-                let (front, reader) = (Arc::clone(&self.front), (self.shown(message)?, name));
-                Box::pin(may_read(front, reader, lease, Arc::clone(in_question)))
-            }
-            None => over(None),
+        let right = match lease {
+            Some(lease) => Right::leased(&self.front, (self.shown(message)?, name), lease),
+            None => Right::default(),
         };
         let held = self.hold(&mut asked);
         let counted = self.front.meters().bayeux.open();
         Ok(Connect {
             waits: Box::new(Waits {
                 connecting: self.front.sessions().take_up(asked).await?,
-                over,
-                in_question,
+                right,
+                same: None,
                 counted,
             }),
             id: None,
@@ -188,55 +185,17 @@ fn in_time(wait: Duration, left: Duration) -> Duration {
     }
 }
 
-/// Completes when a session may read no longer. Its token being over while a request waits, another message may have brought a
-/// newer one, or the one that was `shown` with the request still counts: while that is `in_question`, nothing is given.
-async fn may_read(
-    front: Arc<Front>,
-    (shown, name): (Caller, Name),
-    mut lease: Option<Box<Lease>>,
-    in_question: Arc<AtomicBool>,
-) -> Ended {
-    loop {
-        let ended = over(lease).await;
-        if !matches!(ended, Ended::Expired | Ended::Revoked) {
-            return ended;
-        }
-        in_question.store(true, Relaxed);
-        lease = match Box::pin(renewed(&front, &shown, &name)).await {
-            Some(renewed) => renewed,
-            None => return ended,
-        };
-        in_question.store(false, Relaxed);
-    }
-}
-
-/// For how long a session goes on reading by the token that it has now.
-async fn renewed(front: &Front, shown: &Caller, name: &Name) -> Option<Option<Box<Lease>>> {
-    let (told, interests) = front.sessions().look(name).await.ok()?;
-    let caller = caller_of(front, name, &told, shown).await.ok()?;
-    let access = front.access();
-    access.may_go_on(&caller).ok()?;
-    access.subscribe(&caller, &interests).await.ok()
-}
-
 impl Connect {
     /// Waits for events. To be called once.
     pub(crate) async fn wait(&mut self) -> Result<Answered, Wrong> {
+        self.waits.same = None;
         let Waits {
-            connecting,
-            over,
-            in_question,
-            ..
+            connecting, right, ..
         } = &mut *self.waits;
         let mut answering = pin!(connecting.answer());
         poll_fn(move |cx| {
-            if let Poll::Ready(ended) = over.as_mut().poll(cx) {
-                return Poll::Ready(Err(Wrong::from(Reject::from(ended))));
-            }
-            match in_question {
-                Some(in_question) if in_question.load(Relaxed) => Poll::Pending,
-                _ => answering.as_mut().poll(cx).map_err(Wrong::from),
-            }
+            ready!(right.poll(cx)).map_err(Reject::from)?;
+            answering.as_mut().poll(cx).map_err(Wrong::from)
         })
         .await
     }
@@ -303,23 +262,32 @@ fn listed(
     Ok(out)
 }
 
-/// Events and gaps as clients read them, a comma between each two.
-fn written(given: &Given, again: bool, numbered: bool) -> Bytes {
-    let write = |deliveries: &[Delivery]| {
-        let mut events = Vec::new();
-        for delivery in deliveries {
-            if !events.is_empty() {
-                events.push(b',');
-            }
-            match delivery {
-                Delivery::Event { event, .. } => {
-                    bayeux::delivery(event.event(), again, numbered, &mut events);
-                }
-                Delivery::Gap { gap, .. } => bayeux::gap(gap, &mut events),
-            }
+/// Events and gaps as clients read them, a comma between each two; `starts` is told where each begins.
+pub(crate) fn write_events(
+    deliveries: &[Delivery],
+    again: bool,
+    numbered: bool,
+    mut starts: impl FnMut(usize),
+) -> Vec<u8> {
+    let mut events = Vec::new();
+    for delivery in deliveries {
+        if !events.is_empty() {
+            events.push(b',');
         }
-        Bytes::from(events)
-    };
+        starts(events.len());
+        match delivery {
+            Delivery::Event { event, .. } => {
+                bayeux::delivery(event.event(), again, numbered, &mut events);
+            }
+            Delivery::Gap { gap, .. } => bayeux::gap(gap, &mut events),
+        }
+    }
+    events
+}
+
+/// The same of what was `given`, made once for all who are given it.
+fn written(given: &Given, again: bool, numbered: bool) -> Bytes {
+    let write = |deliveries: &[Delivery]| write_events(deliveries, again, numbered, drop).into();
     match given {
         Given::Same(news) if !again => {
             let form = if numbered { "bayeux offsets" } else { "bayeux" };

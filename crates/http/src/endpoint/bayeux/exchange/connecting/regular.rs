@@ -1,0 +1,164 @@
+//! A session's client that asks for events again and again in the same words: what is known of it is not found out anew.
+//!
+//! Invariant: a request counts as the last one did only where it names the same session and shows the same token, and where the
+//! right that was found then lasts for longer than it may wait.
+
+use std::{
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+    time::Duration,
+};
+
+use halley_session::Connecting;
+use halley_shard::SessionId;
+use halley_wire::bayeux::{Asked, Message, RawValue, Reconnect, Usual, UsualAnswer};
+
+use super::{Connect, Waits, right::Right};
+use crate::{
+    endpoint::bayeux::{browsers, exchange::advice},
+    front::Front,
+    limits::RENEWAL_TIME,
+    meters::{self, ANSWERED},
+};
+
+/// Characters of a session's name.
+const NAME_BYTES: usize = 40;
+
+/// What its requests have in common.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Same {
+    client: [u8; NAME_BYTES],
+    /// A hash: another token that had the same would count for nothing.
+    token: Option<u64>,
+    /// Somebody has asked whether it may be served with others.
+    is_offered: bool,
+}
+
+/// See the module.
+pub(crate) struct Regular {
+    same: Same,
+    session: SessionId,
+    right: Right,
+    /// While a request waits.
+    counted: Option<meters::Held>,
+    held: Option<Box<browsers::Held>>,
+}
+
+/// A request's place among those of its browser.
+pub(crate) struct Counted(Option<Box<browsers::Held>>);
+
+impl Same {
+    /// Of a request that is as [`Usual`] has it.
+    pub(super) fn of(message: &Message) -> Option<Box<Self>> {
+        let waits = matches!(
+            message.asked,
+            Asked::Connect {
+                timeout_ms: None,
+                ..
+            }
+        );
+        let same = Self {
+            client: message.client.as_deref()?.as_bytes().try_into().ok()?,
+            token: message.token.as_deref().map(hash),
+            is_offered: false,
+        };
+        (waits && message.clocks.is_none()).then(|| Box::new(same))
+    }
+}
+
+fn hash(token: &str) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    token.hash(&mut hasher);
+    hasher.finish()
+}
+
+impl Connect {
+    /// Whether it is a usual request that nobody has waited for yet; once.
+    pub(crate) fn offer(&mut self) -> bool {
+        let same = self.waits.same.as_mut();
+        same.is_some_and(|same| !std::mem::replace(&mut same.is_offered, true))
+    }
+
+    /// As its session sees it.
+    pub(crate) fn connecting(&mut self) -> &mut Connecting {
+        &mut self.waits.connecting
+    }
+
+    /// Takes one apart that was [offered](Connect::offer).
+    pub(crate) fn into_regular(self) -> Option<(Connecting, Regular)> {
+        let Waits {
+            connecting,
+            right,
+            same,
+            counted,
+        } = *self.waits;
+        let regular = Regular {
+            same: *same?,
+            session: connecting.asked().name.id,
+            right,
+            counted: Some(counted),
+            held: self.held.ok()?,
+        };
+        Some((connecting, regular))
+    }
+
+    /// Puts one together again that waits.
+    pub(crate) fn of_regular(connecting: Connecting, regular: Regular) -> Self {
+        Self {
+            id: RawValue::from_string(connecting.asked().request.clone()).ok(),
+            clocks: None,
+            held: Ok(regular.held),
+            waits: Box::new(Waits {
+                connecting,
+                right: regular.right,
+                same: None,
+                counted: regular.counted.expect("who waits is counted"),
+            }),
+        }
+    }
+}
+
+impl Regular {
+    /// Whether a request is by the same client, with the same token.
+    pub(crate) fn is_like(&self, next: &Usual<'_>) -> bool {
+        next.client.as_bytes() == self.same.client && next.token.map(hash) == self.same.token
+    }
+
+    /// Whether it may be given events `now`, as far as that is known without asking anybody.
+    pub(crate) fn may_read(&mut self, now: Duration) -> bool {
+        self.right.lasts(now, Duration::ZERO)
+    }
+
+    /// Whether its next request, which comes from this `browser`, may wait for as long as any.
+    pub(crate) fn may_wait(&mut self, front: &Front, browser: Option<String>) -> Option<Counted> {
+        let config = &front.config().bayeux;
+        let now = front.env().clock.monotonic();
+        if !self.right.lasts(now, config.timeout + RENEWAL_TIME) {
+            return None;
+        }
+        let most = config.polls_per_browser;
+        let Some(browser) = browser.filter(|_| most > 0) else {
+            return Some(Counted(None));
+        };
+        let held = front.browsers().hold(&browser, self.session, most)?;
+        Some(Counted(Some(Box::new(held))))
+    }
+
+    /// It does.
+    pub(crate) fn wait(&mut self, front: &Front, Counted(held): Counted) {
+        (self.counted, self.held) = (Some(front.meters().bayeux.open()), held);
+    }
+
+    /// It is answered, with so many events of so many bytes.
+    pub(crate) fn answered(&mut self, front: &Front, (events, bytes): (usize, usize)) {
+        if let Some(mut counted) = self.counted.take() {
+            counted.because(ANSWERED);
+        }
+        self.held = None;
+        front.meters().bayeux.note_delivered(events, bytes);
+    }
+}
+
+/// What stands behind the events of such clients, who are to confirm `number` if they can.
+pub(crate) fn usual_answer(front: &Front, number: Option<i64>) -> UsualAnswer {
+    UsualAnswer::new(advice(front, Reconnect::Retry, 0), number)
+}

@@ -1,0 +1,93 @@
+//! Answers to the members of a cohort: the events are written down once, and each answer is one write.
+//!
+//! Invariant: a member is told, to the byte, what it would be told by itself. One that takes less than all of it leaves with the
+//! rest.
+
+use std::io::{ErrorKind, Write as _};
+
+use halley_session::Batch;
+use halley_wire::bayeux::UsualAnswer;
+
+use super::open::{End, Open};
+use crate::{
+    bare,
+    endpoint::bayeux::{usual_answer, write_events},
+    limits::{ALONE_REQUESTS, SLICE_TIME},
+};
+
+/// What the answers of a batch are made of.
+struct Parts {
+    events: Vec<u8>,
+    /// Where each of them begins.
+    starts: Vec<usize>,
+    answer: UsualAnswer,
+    /// Room for one answer.
+    whole: Vec<u8>,
+}
+
+impl Open {
+    /// Answers those who are next; whether there were any.
+    pub(super) async fn answer(&mut self) -> Result<bool, End> {
+        let front = self.front.clone();
+        let clock = &front.env().clock;
+        let now = clock.monotonic();
+        let Some(batch) = self.cohort.next(|member| member.is_unusual(now)).await? else {
+            return Ok(false);
+        };
+        self.gathering.rest()?;
+        let mut starts = Vec::with_capacity(batch.events.len());
+        let replays = self.cohort.kind().replays();
+        let mut parts = Parts {
+            events: write_events(&batch.events, false, replays, |start| starts.push(start)),
+            starts,
+            answer: usual_answer(&front, batch.number),
+            whole: Vec::new(),
+        };
+        let mut members = batch.members.iter().copied();
+        while members.len() > 0 {
+            let turn = front.cohorts().turn().await;
+            let (now, date) = (clock.monotonic(), bare::date_line(clock.wall_ms()));
+            for (count, number) in (1..).zip(&mut members) {
+                let is_unusual = self
+                    .cohort
+                    .with(number)
+                    .is_none_or(|member| member.is_unusual(now));
+                match is_unusual {
+                    true => self.cohort.release(number),
+                    false => self.write(&batch, number, &date, &mut parts),
+                }
+                if count % 4 == 0 && clock.monotonic() >= now + SLICE_TIME {
+                    break;
+                }
+            }
+            // The log's threads may share this processor, and a publisher waits for them.
+            std::thread::yield_now();
+            self.let_go().await;
+            tokio::task::yield_now().await;
+            drop(turn);
+        }
+        Ok(true)
+    }
+
+    fn write(&mut self, batch: &Batch, number: usize, date: &str, parts: &mut Parts) {
+        let Some((asked, had, member)) = self.cohort.give(batch, number) else {
+            return;
+        };
+        let start = parts.starts.get(had);
+        let events = start.map_or(&[][..], |start| &parts.events[*start..]);
+        let list = parts.answer.list(events, &asked.request);
+        let (front, whole) = (&self.front, &mut parts.whole);
+        whole.clear();
+        member.repeated.meaning.write(front, date, &list, whole);
+        let delivered = (parts.starts.len() - had, events.len());
+        member.regular.answered(front, delivered);
+        match member.stream.write(whole) {
+            Ok(count) if count == whole.len() => return,
+            Ok(count) => member.lacks(&whole[count..]),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => member.lacks(whole),
+            Err(_) => member.has_gone(),
+        }
+        member.client.alone = ALONE_REQUESTS;
+        self.cohort.release(number);
+    }
+}

@@ -1,0 +1,212 @@
+//! The task of one cohort.
+//!
+//! Invariant: others have their turn after a slice of its work; when it ends, every member goes on by itself.
+
+use std::{io, sync::Arc, task::Waker};
+
+use halley_net::Gathering;
+use halley_session::{Apart, Cohort, Kind};
+use tokio::sync::mpsc::UnboundedReceiver;
+
+use super::{
+    Tally,
+    member::{self, Member},
+};
+use crate::{
+    carrier::cohort::Ears,
+    front::Front,
+    held::{Held, Waiting},
+    limits::{GATHERED_FOR, GATHERED_FROM, LOOKED_AT, MOVED_AT},
+};
+
+type Comers = UnboundedReceiver<Box<Held>>;
+
+/// A cohort with its connections.
+pub(super) struct Open {
+    pub(super) front: Arc<Front>,
+    pub(super) cohort: Cohort<Member>,
+    pub(super) gathering: Gathering,
+    /// Whose session has changed.
+    ears: Arc<Ears>,
+    /// Has come, and was not looked at yet.
+    comer: Option<Box<Held>>,
+    /// Those of keys and revocations that its members' rights were held against.
+    changes: u64,
+}
+
+/// Why a cohort ends: its members go on by themselves.
+pub(super) struct End;
+
+impl From<Apart> for End {
+    fn from(Apart: Apart) -> Self {
+        Self
+    }
+}
+
+impl From<io::Error> for End {
+    fn from(error: io::Error) -> Self {
+        tracing::warn!(%error, "sessions cannot be served together");
+        Self
+    }
+}
+
+/// Serves `first`, and those of its kind who come, until nobody is left.
+pub(super) async fn serve(
+    front: Arc<Front>,
+    kind: Kind,
+    mut first: Box<Held>,
+    mut comers: Comers,
+    members: Tally,
+) {
+    let mut open = Open::begin(&front, &kind, &mut first).await;
+    match &mut open {
+        Some(open) => {
+            open.comer = Some(first);
+            while open.step(&mut comers, &members).await.is_ok() {
+                tokio::task::consume_budget().await;
+            }
+        }
+        None => front.tasks().hold(first),
+    }
+    comers.close();
+    front.session_cohorts().forget(&kind);
+    while let Some(comer) = comers.recv().await {
+        front.tasks().hold(comer);
+    }
+    if let Some(open) = open {
+        open.scatter().await;
+    }
+}
+
+impl Open {
+    async fn begin(front: &Arc<Front>, kind: &Kind, first: &mut Held) -> Option<Self> {
+        let Waiting::Connect(held) = &mut first.waiting else {
+            return None;
+        };
+        Some(Self {
+            front: Arc::clone(front),
+            changes: front.access().changes(),
+            gathering: Gathering::new(front.seats()).ok()?,
+            cohort: Cohort::begin(kind.clone(), held.connect.connecting()).await?,
+            ears: Arc::default(),
+            comer: None,
+        })
+    }
+
+    /// Does what there is to do, or waits for something.
+    async fn step(&mut self, comers: &mut Comers, members: &Tally) -> Result<(), End> {
+        self.front.admit().map_err(|_| End)?;
+        self.cohort.take()?;
+        let come = self.comer.take().into_iter();
+        let come = come.chain(std::iter::from_fn(|| comers.try_recv().ok()));
+        come.take(MOVED_AT).for_each(|comer| self.admit(comer));
+        let has_heard = self.hear().await?;
+        self.look();
+        let has_answered = self.answer().await?;
+        self.let_go().await;
+        members.set(self.cohort.len());
+        if self.cohort.is_empty() && comers.is_empty() || self.cohort.is_sparse() {
+            return Err(End);
+        }
+        if !comers.is_empty() {
+            tokio::task::yield_now().await;
+            return Ok(());
+        }
+        let expects = self.cohort.answered() >= GATHERED_FROM && (has_heard || has_answered);
+        self.wait(comers, expects).await
+    }
+
+    /// Waits for more to do. While it `expects` many requests, these are left to gather for a moment.
+    async fn wait(&mut self, comers: &mut Comers, expects: bool) -> Result<(), End> {
+        let (front, gathering) = (&self.front, &mut self.gathering);
+        let requests = async {
+            if !expects {
+                return gathering.ready().await;
+            }
+            gathering.rest()?;
+            front.env().clock.sleep(GATHERED_FOR).await;
+            Ok(())
+        };
+        tokio::select! {
+            biased;
+            () = self.cohort.ready() => {}
+            Some(comer) = comers.recv() => self.comer = Some(comer),
+            () = self.ears.came() => {}
+            () = front.access().changed(self.changes) => {}
+            heard = requests => heard?,
+        }
+        Ok(())
+    }
+
+    /// Takes care of one more, if that lacks no other events than the cohort's.
+    fn admit(&mut self, mut held: Box<Held>) {
+        let is_silent = held.heard.is_empty() && !held.line.has_heard();
+        let fit = match &mut held.waiting {
+            Waiting::Connect(held) if is_silent => self.cohort.fit(held.connect.connecting()),
+            _ => None,
+        };
+        let Some(fit) = fit else {
+            return self.front.tasks().hold(held);
+        };
+        let Some((connecting, mut member)) = Member::of(*held) else {
+            return tracing::warn!("a connection could not be moved, and is closed");
+        };
+        // Keys and revocations may have changed since its right was looked at.
+        let is_unusual = member.is_unusual(self.front.env().clock.monotonic());
+        let ear = self.ears.ear();
+        let number = self.cohort.admit((connecting, fit), member, |number| {
+            ear.set_number(number);
+            Waker::from(ear)
+        });
+        if let Some(member) = self.cohort.with(number)
+            && (is_unusual || self.gathering.add(&member.stream, number).is_err())
+        {
+            self.cohort.release(number);
+        }
+    }
+
+    /// Lets those leave whose session has changed, whose time is over, or whose right may be.
+    fn look(&mut self) {
+        loop {
+            let told = self.ears.take(LOOKED_AT);
+            told.iter()
+                .for_each(|ear| self.cohort.look_at(ear.number()));
+            if told.len() < LOOKED_AT {
+                break;
+            }
+        }
+        self.cohort.look();
+        let changes = self.front.access().changes();
+        if std::mem::replace(&mut self.changes, changes) == changes {
+            return;
+        }
+        let now = self.front.env().clock.monotonic();
+        for number in self.cohort.numbers() {
+            let member = self.cohort.with(number);
+            if member.is_some_and(|member| member.is_unusual(now)) {
+                self.cohort.release(number);
+            }
+        }
+    }
+
+    /// Has those who have left go on by themselves.
+    pub(super) async fn let_go(&mut self) {
+        for (count, left) in (1..).zip(self.cohort.left()) {
+            member::go_on(left, &self.gathering);
+            if count % MOVED_AT == 0 {
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+
+    /// The same of all.
+    async fn scatter(mut self) {
+        if let Some(comer) = self.comer.take() {
+            self.front.tasks().hold(comer);
+        }
+        for number in self.cohort.numbers() {
+            self.cohort.release(number);
+        }
+        self.let_go().await;
+    }
+}

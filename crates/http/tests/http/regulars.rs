@@ -1,0 +1,362 @@
+//! Sessions that read the same and keep their connections: served together, and nobody can tell.
+
+use std::{sync::Arc, time::Duration};
+
+use halley_env::Env;
+use halley_http::HttpConfig;
+use halley_log::quotas::QuotaConfig;
+use halley_shard::Settings;
+use serde_json::{Value, json};
+
+use crate::harness::{Answer, Client, Leaping, Node, PATIENCE};
+
+/// A client of `/a` on a connection of its own.
+pub(crate) struct Regular {
+    line: Client,
+    client: Value,
+    sent: u64,
+    /// What its messages have there.
+    pub(crate) ext: Value,
+    headers: &'static str,
+}
+
+impl Regular {
+    async fn new(node: &Node, confirms: bool) -> Self {
+        Self::on(node.connect().await, json!({"ack": confirms})).await
+    }
+
+    /// That has shaken hands with this `ext`, has subscribed, and was greeted.
+    pub(crate) async fn on(line: Client, ext: Value) -> Self {
+        let mut one = Self {
+            line,
+            client: Value::Null,
+            sent: 0,
+            ext,
+            headers: "cookie: a=b\r\n",
+        };
+        one.client = one.ask(json!({"channel": "/meta/handshake"})).await["clientId"].clone();
+        one.ext["ack"] = Value::Null;
+        let subscribe = json!({"channel": "/meta/subscribe", "subscription": "/a"});
+        assert_eq!(one.ask(subscribe).await["successful"], true);
+        let greeting = json!({"channel": "/meta/connect", "advice": {"timeout": 0}});
+        one.ext["ack"] = one.ask(greeting).await["ext"]["ack"].clone();
+        one
+    }
+
+    fn request(&mut self, mut message: Value) -> String {
+        self.sent += 1;
+        message["id"] = self.sent.to_string().into();
+        (message["clientId"], message["ext"]) = (self.client.clone(), self.ext.clone());
+        let (body, headers) = (json!([message]).to_string(), self.headers);
+        let length = body.len();
+        format!(
+            "POST /bayeux HTTP/1.1\r\nhost: a\r\n{headers}content-length: {length}\r\n\r\n{body}"
+        )
+    }
+
+    async fn ask(&mut self, message: Value) -> Value {
+        let request = self.request(message);
+        self.line.send(request.as_bytes()).await;
+        self.line.answer().await.json()[0].clone()
+    }
+
+    /// Asks for events.
+    pub(crate) async fn wait(&mut self) {
+        let request = self.request(json!({"channel": "/meta/connect"}));
+        self.line.send(request.as_bytes()).await;
+    }
+
+    /// The data of the next answer, and what stands behind them.
+    pub(crate) async fn told(&mut self) -> (Vec<Value>, Value, Answer) {
+        let answer = self.line.answer().await;
+        let Value::Array(mut all) = answer.json() else {
+            panic!("{answer:?}")
+        };
+        let last = all.pop().expect("an answer");
+        assert_eq!(last["id"], self.sent.to_string(), "{answer:?}");
+        self.ext["ack"] = last["ext"]["ack"].clone();
+        let data = all.iter().map(|event| event["data"].clone());
+        (data.collect(), last, answer)
+    }
+
+    pub(crate) async fn hears(&mut self) -> Vec<Value> {
+        let (data, last, _) = self.told().await;
+        assert_eq!(last["successful"], true, "{last}");
+        data
+    }
+}
+
+/// Waits until so many sessions are served together.
+pub(crate) async fn until_together(node: &Node, count: usize) {
+    let are = async {
+        while node.server.sessions_together() != count {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+    };
+    let are = tokio::time::timeout(PATIENCE, are).await;
+    assert!(are.is_ok(), "{} are", node.server.sessions_together());
+}
+
+fn from(streams_together_from: usize) -> HttpConfig {
+    HttpConfig {
+        streams_together_from,
+        ..HttpConfig::default()
+    }
+}
+
+/// A node whose time passes when it is told to, and one member that waits there.
+async fn leaping(config: HttpConfig, confirms: bool) -> (Node, Arc<Leaping>, Regular) {
+    let clock = Arc::new(Leaping::new());
+    let env = Env {
+        clock: clock.clone(),
+        ..Env::system()
+    };
+    let node = Node::on(env, config, 1, Settings::default()).await;
+    let mut one = Regular::new(&node, confirms).await;
+    one.wait().await;
+    until_together(&node, 1).await;
+    (node, clock, one)
+}
+
+#[tokio::test]
+async fn answers_are_the_same_to_the_byte() {
+    for confirms in [true, false] {
+        let mut told = Vec::new();
+        for together in [0, 1] {
+            let node = Node::configured(from(together)).await;
+            let line = node.connect().await;
+            let mut one = Regular::on(line, json!({"ack": confirms, "replay": true})).await;
+            let mut answers = Vec::new();
+            for number in 0..12 {
+                one.wait().await;
+                until_together(&node, together).await;
+                node.publish("/a", &format!("{{\"n\":{number}}}")).await;
+                let (_, _, mut answer) = one.told().await;
+                assert!(answer.headers.remove("date").is_some());
+                answers.push((answer.status, answer.text().to_owned(), answer.headers));
+            }
+            told.push(answers);
+        }
+        assert_eq!(told[0], told[1]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn many_become_a_cohort_and_each_gets_everything_once_at_its_own_pace() {
+    const LAST: u64 = 200;
+    let node = Node::with(HttpConfig::default(), 2, Settings::default()).await;
+    let mut readers = Vec::new();
+    for number in 0..160_u64 {
+        let mut one = Regular::new(&node, number % 2 == 0).await;
+        readers.push(tokio::spawn(async move {
+            let mut all = Vec::new();
+            while all.last() != Some(&json!(LAST)) {
+                one.wait().await;
+                all.extend(one.hears().await);
+                tokio::time::sleep(Duration::from_millis(number % 7)).await;
+                if (number + one.sent).is_multiple_of(29) {
+                    let publish = json!({"channel": "/b", "data": 1});
+                    assert_eq!(one.ask(publish).await["successful"], true);
+                }
+            }
+            all
+        }));
+    }
+    let mut most = 0;
+    for number in 1..=LAST {
+        node.publish("/a", &number.to_string()).await;
+        tokio::time::sleep(Duration::from_millis(number % 5 * 4)).await;
+        most = most.max(node.server.sessions_together());
+    }
+    for reader in readers {
+        let all = reader.await.expect("it has heard all");
+        assert_eq!(all, (1..=LAST).map(Value::from).collect::<Vec<_>>());
+    }
+    assert!(most >= 16, "{most}");
+    until_together(&node, 0).await;
+}
+
+#[tokio::test]
+async fn who_takes_a_part_of_an_answer_gets_the_rest_and_holds_nobody_up() {
+    let node = Node::configured(from(1)).await;
+    let mut slow = Regular::on(node.connect_narrowly().await, json!({"ack": true})).await;
+    let mut quick = Regular::new(&node, true).await;
+    slow.wait().await;
+    until_together(&node, 1).await;
+    quick.wait().await;
+    until_together(&node, 2).await;
+    let large = json!("x".repeat(60_000));
+    let event = json!({"channel": "/a", "data": large});
+    let events = json!(vec![event; 10]).to_string();
+    let published = node.post("/v1/publish", "", &events).await;
+    assert_eq!(published.status, 200, "{published:?}");
+    for one in [&mut quick, &mut slow] {
+        let mut all = one.hears().await;
+        while all.len() < 10 {
+            one.wait().await;
+            all.extend(one.hears().await);
+        }
+        assert_eq!(all, vec![large.clone(); 10]);
+    }
+}
+
+#[tokio::test]
+async fn whatever_else_a_member_says_is_answered() {
+    let node = Node::configured(from(1)).await;
+    let connect = json!({"channel": "/meta/connect"});
+    for way in 0..5 {
+        until_together(&node, 0).await;
+        let mut one = Regular::new(&node, true).await;
+        one.wait().await;
+        until_together(&node, 1).await;
+        node.publish("/a", "1").await;
+        assert_eq!(one.hears().await, [1]);
+        let shown = one.ext["ack"].clone();
+        match way {
+            // Another session by the same connection, which knows nothing of this one's number.
+            0 => one.client = Regular::new(&node, true).await.client,
+            1 => one.headers = "accept: */*\r\n",
+            2 => one.ext["long"] = "x".repeat(5_000).into(),
+            _ => {}
+        }
+        let request = one.request(connect.clone());
+        let (head, rest) = request.split_at(if way == 3 { 40 } else { request.len() });
+        let behind = "GET /v1/history/a HTTP/1.1\r\nhost: a\r\n\r\n";
+        let behind = if way == 4 { behind } else { "" };
+        one.line.send(format!("{head}{behind}").as_bytes()).await;
+        until_together(&node, 0).await;
+        one.line.send(rest.as_bytes()).await;
+        node.publish("/a", "2").await;
+        assert_eq!(one.hears().await, [2], "{way}");
+        assert!(one.ext["ack"].as_u64() > shown.as_u64());
+        if way == 4 {
+            assert_eq!(one.line.answer().await.offsets().len(), 10);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_member_is_answered_when_its_session_changes_or_its_node_goes() {
+    for confirms in [true, false] {
+        let node = Node::configured(from(1)).await;
+        let mut one = Regular::new(&node, confirms).await;
+        let beside = async |client: &Value, mut message: Value| {
+            until_together(&node, 1).await;
+            message["clientId"] = client.clone();
+            let told = node.post("/bayeux", "", &message.to_string()).await.json();
+            assert_eq!(told[0]["successful"], true, "{told}");
+        };
+        one.wait().await;
+        let subscribe = json!({"channel": "/meta/subscribe", "subscription": "/b"});
+        beside(&one.client, subscribe).await;
+        node.publish("/b", "1").await;
+        assert_eq!(one.hears().await, [1]);
+        until_together(&node, 0).await;
+        one.wait().await;
+        beside(&one.client, json!({"channel": "/meta/disconnect"})).await;
+        assert_eq!(one.told().await.1["advice"]["reconnect"], "none");
+
+        until_together(&node, 0).await;
+        let mut one = Regular::new(&node, confirms).await;
+        one.wait().await;
+        until_together(&node, 1).await;
+        let leaves = async {
+            let (data, last, answer) = one.told().await;
+            assert!(data.is_empty() && last["successful"] == true, "{last}");
+            assert_eq!(answer.header("connection"), "close");
+            drop(one);
+        };
+        let gone = async { tokio::join!(node.server.drain(2 * PATIENCE), leaves) };
+        assert!(tokio::time::timeout(PATIENCE, gone).await.is_ok());
+    }
+}
+
+#[tokio::test]
+async fn time_passes_for_members_too() {
+    for confirms in [true, false] {
+        let config = HttpConfig {
+            connection_age_max: Some(Duration::from_secs(60)),
+            ..from(1)
+        };
+        let (node, clock, mut one) = leaping(config, confirms).await;
+        clock.leap(Duration::from_secs(26));
+        assert!(one.hears().await.is_empty());
+        // It does not ask again.
+        clock.leap(Duration::from_secs(24));
+        until_together(&node, 0).await;
+        one.wait().await;
+        until_together(&node, 1).await;
+        clock.leap(Duration::from_secs(17));
+        node.publish("/a", "1").await;
+        let (data, _, answer) = one.told().await;
+        assert_eq!(
+            (data, answer.header("connection")),
+            (vec![json!(1)], "close")
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_member_counts_while_it_waits_and_not_when_it_has_gone() {
+    let quotas = QuotaConfig {
+        subscriptions: 1,
+        ..QuotaConfig::default()
+    };
+    let node = Node::limited(from(1), quotas);
+    let mut one = Regular::new(&node, true).await;
+    let is = async |status| {
+        let asks = async { while node.get("/v1/poll/c?wait=0", "").await.status != status {} };
+        assert!(
+            tokio::time::timeout(PATIENCE, asks).await.is_ok(),
+            "{status}"
+        );
+    };
+    one.wait().await;
+    until_together(&node, 1).await;
+    is(429).await;
+    node.publish("/a", "1").await;
+    assert_eq!(one.hears().await, [1]);
+    assert_eq!(node.get("/v1/poll/c?wait=0", "").await.status, 200);
+    one.wait().await;
+    node.publish("/a", "2").await;
+    assert_eq!(one.hears().await, [2]);
+    one.wait().await;
+    // Long before its time is over.
+    let began = tokio::time::Instant::now();
+    drop(one);
+    until_together(&node, 0).await;
+    is(200).await;
+    assert!(began.elapsed() < Duration::from_secs(20));
+}
+
+#[tokio::test]
+async fn a_member_counts_among_the_pages_of_its_browser() {
+    let mut config = from(1);
+    config.bayeux.polls_per_browser = 1;
+    let node = Node::configured(config).await;
+    let mut pages = [
+        Regular::new(&node, true).await,
+        Regular::new(&node, true).await,
+    ];
+    for (number, page) in pages.iter_mut().enumerate() {
+        page.headers = [
+            "cookie: BAYEUX_BROWSER=x\r\n",
+            "cookie: BAYEUX_BROWSER=y\r\n",
+        ][number];
+        page.wait().await;
+        until_together(&node, number + 1).await;
+    }
+    node.publish("/a", "1").await;
+    for page in &mut pages {
+        assert_eq!(page.hears().await, [1]);
+        page.headers = "cookie: BAYEUX_BROWSER=x\r\n";
+        page.wait().await;
+    }
+    // Both want to wait, and one may.
+    let [one, other] = &mut pages;
+    let (_, crowded, _) = tokio::select! {
+        told = one.told() => told,
+        told = other.told() => told,
+    };
+    assert_eq!(crowded["advice"]["multiple-clients"], true, "{crowded}");
+}

@@ -1,0 +1,232 @@
+//! Answers to the members of a cohort.
+//!
+//! Invariant: as for a request by itself, nothing is given before the log, or the client's number, says up to where; and the
+//! place that is named lies behind no change of a session that its member has not heard of.
+
+use std::{sync::Arc, time::Duration};
+
+use halley_hub::Delivery;
+use halley_log::LogError;
+use halley_shard::{SessionChange, SessionOutcome, limits::SESSION_CHANGES_MAX};
+
+use super::{Apart, Cohort, Duty, State};
+use crate::{
+    Asked, Refused,
+    confirming::raise,
+    limits::{GONE_AFTER, NOTED_EVERY_MS, READ_TIME},
+    numbers::Shown,
+    reading::{Place, place_of},
+    recalling::OwnWord,
+};
+
+/// Members that are to be answered now, each with the events that it lacks of these.
+#[derive(Debug)]
+pub struct Batch {
+    /// Their numbers.
+    pub members: Vec<usize>,
+    /// The oldest that one of them lacks, and all behind it.
+    pub events: Vec<Delivery>,
+    /// What they are to confirm, if they can.
+    pub number: Option<i64>,
+    /// The number of the first event.
+    first: u64,
+    at: Arc<Shown>,
+    /// When it was made.
+    made: Duration,
+}
+
+impl<T> Cohort<T> {
+    /// Takes what has come.
+    ///
+    /// # Errors
+    /// [`Apart`]
+    pub fn take(&mut self) -> Result<(), Apart> {
+        let end = self.recent.end();
+        self.recent.take(self.kind.budget())?;
+        if self.recent.end() > end {
+            self.has_work = true;
+            let new = self.recent.from(end.max(self.recent.first()));
+            raise(&mut self.least, new, self.recent.cluster);
+        }
+        match self.recent.subscription.is_behind() || self.sessions.leaves() {
+            true => Err(Apart),
+            false => Ok(()),
+        }
+    }
+
+    /// Those that are to be answered next, if there are any; each is to be [given](Cohort::give) its events before anything
+    /// else is done. Whoever `may_not` be answered here leaves.
+    ///
+    /// # Errors
+    /// [`Apart`]
+    pub async fn next(
+        &mut self,
+        may_not: impl FnMut(&mut T) -> bool,
+    ) -> Result<Option<Batch>, Apart> {
+        self.place_requests().await?;
+        let mut members = self.due();
+        let lacks = members.iter().map(|number| self.turns[*number].lacks);
+        let Some(first) = lacks.min() else {
+            return Ok(None);
+        };
+        let place = self.place_for_all().await?;
+        let (at, number) = match self.kind.acks {
+            true => self
+                .number(&place)
+                .await
+                .map(|(at, number)| (at, Some(number)))?,
+            false => (self.note_given(&mut members, &place, may_not).await?, None),
+        };
+        Ok(Some(Batch {
+            members,
+            events: self.recent.from(first).cloned().collect(),
+            number,
+            first,
+            at: Arc::new(at),
+            made: self.now(),
+        }))
+    }
+
+    /// Who has to be answered, as many as the log takes at a time; everybody has his turn.
+    fn due(&mut self) -> Vec<usize> {
+        let mut due = Vec::new();
+        if !std::mem::take(&mut self.has_work) {
+            return due;
+        }
+        let (first, end) = (self.recent.first(), self.recent.end());
+        for number in (self.next..self.turns.len()).chain(0..self.next) {
+            if !self.turns[number].is_due(end) {
+                continue;
+            }
+            if due.len() == SESSION_CHANGES_MAX {
+                (self.next, self.has_work) = (number, true);
+                break;
+            }
+            match self.turns[number].lacks < first {
+                true => self.release(number),
+                false => due.push(number),
+            }
+        }
+        due
+    }
+
+    /// The place behind all events, once all members have heard what became of their sessions up to there.
+    async fn place_for_all(&mut self) -> Result<Place, Apart> {
+        let mut place = place_of(self.recent.cluster, &self.recent.subscription.cursor());
+        if place.owes_gaps {
+            return Err(Apart);
+        }
+        let (seats, shard) = (&self.kept.seats, self.kept.shard);
+        let own = &mut place.each[usize::from(shard.get())];
+        let at = *own.get_or_insert_with(|| seats.told().max(self.as_of));
+        tokio::select! {
+            biased;
+            told = seats.tell_until(at, shard, self.sessions.hub().log().as_ref()) => told.map_err(|_| Apart)?,
+            () = self.sessions.env().clock.sleep(READ_TIME) => return Err(Apart),
+        }
+        Ok(place)
+    }
+
+    /// The number of `place`, and what is read of it when it comes back.
+    async fn number(&mut self, place: &Place) -> Result<(Shown, i64), Apart> {
+        let (hub, numbers) = (self.sessions.hub(), self.sessions.numbers());
+        let heads = |shard| hub.delivered(shard);
+        let number = numbers.write(&place.each, &self.least, self.cut, heads);
+        let number = number.await.map_err(|_| Apart)?;
+        let number = i64::try_from(number).expect("it has 53 bits");
+        let at = numbers.read(number).await.ok().flatten().ok_or(Apart)?;
+        self.cut = at.cut;
+        for (least, at) in self.least.iter_mut().zip(&at.places) {
+            *least = least.map(|least| least.max(*at));
+        }
+        Ok((at, number))
+    }
+
+    /// Has the log remember that `members` are given everything up to `place`; those of whom it does not leave.
+    async fn note_given(
+        &mut self,
+        members: &mut Vec<usize>,
+        place: &Place,
+        mut may_not: impl FnMut(&mut T) -> bool,
+    ) -> Result<Shown, Apart> {
+        let mut changes = Vec::with_capacity(members.len());
+        members.retain(|number| {
+            let member = self.member(*number);
+            let connecting = &mut member.connecting;
+            if connecting.seated.seat.has_any() || may_not(&mut member.with) {
+                self.release(*number);
+                return false;
+            }
+            // The log is told by what follows.
+            member.duty = Duty::None;
+            let given = connecting.batch(Some(&member.at.places), place);
+            let after = member.after;
+            changes.push((
+                connecting.asked.name.id,
+                SessionChange::Give { given, after },
+            ));
+            true
+        });
+        let outcomes = self.kept.changes.make_all(changes, self.sessions.env());
+        let mut outcomes = outcomes.await.into_iter();
+        let mut has_failed = false;
+        members.retain(|number| {
+            let member = self.member(*number);
+            let connecting = &mut member.connecting;
+            match outcomes.next().unwrap_or(Err(LogError::UnknownOutcome)) {
+                Ok(SessionOutcome::Done) => {
+                    member.after = connecting.received();
+                    return true;
+                }
+                Ok(SessionOutcome::Passed) => connecting.word = OwnWord::Refused,
+                Ok(outcome) => connecting.looked = Some(Box::new(Err(outcome.into()))),
+                Err(error) => {
+                    has_failed = true;
+                    connecting.looked = Some(Box::new(Err(Refused::Log(error))));
+                }
+            }
+            self.release(*number);
+            false
+        });
+        if has_failed && members.is_empty() {
+            // Each of the others would wait for as long again.
+            return Err(Apart);
+        }
+        let places = place.each.iter().map(|at| at.unwrap_or_default());
+        Ok(Shown {
+            places: places.collect(),
+            cut: 0,
+        })
+    }
+
+    /// A member of `batch` is answered now: its request, how many of the batch's events it has already, and what it has with
+    /// it. Nothing where it has left instead.
+    pub fn give(&mut self, batch: &Batch, number: usize) -> Option<(&Asked, usize, &mut T)> {
+        let member = self.members.get_mut(number)?.as_mut()?;
+        let connecting = &mut member.connecting;
+        // What the log has noted is given in any case.
+        if self.kind.acks && connecting.seated.seat.has_any() {
+            self.release(number);
+            return None;
+        }
+        if let Duty::Note(due, noting @ None) = &mut member.duty
+            && *due <= batch.made
+            && let Some(given) = connecting.place_behind(member.after)
+        {
+            let after = member.after;
+            (member.after, connecting.leaves_behind) = (given.received, None);
+            let noted = SessionChange::Give { given, after };
+            *noting = Some(self.kept.changes.push(connecting.asked.name.id, noted));
+            *due = batch.made + Duration::from_millis(NOTED_EVERY_MS);
+        }
+        connecting.is_answered = true;
+        member.at = Arc::clone(&batch.at);
+        member.number = batch.number.unwrap_or_default();
+        member.reads = None;
+        let lacks = std::mem::replace(&mut self.turns[number].lacks, self.recent.end());
+        let had = usize::try_from(lacks - batch.first).expect("so many are kept");
+        self.set(number, State::Answered, batch.made + GONE_AFTER);
+        let member = self.member(number);
+        Some((&member.connecting.asked, had, &mut member.with))
+    }
+}

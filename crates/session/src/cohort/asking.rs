@@ -1,0 +1,145 @@
+//! The next request of a cohort's member.
+//!
+//! Invariant: it is taken up here only if it confirms the last answer, and nothing else was given to its client since.
+
+use halley_shard::{Received, Revision, limits::REQUEST_BYTES_MAX};
+use tokio::sync::oneshot::error::TryRecvError;
+
+use super::{Apart, Cohort, Duty, Member, State};
+use crate::{
+    connect::came,
+    limits::SETTLED,
+    recalling::{OwnWord, follows},
+    sessions::Record,
+};
+
+impl<T> Member<T> {
+    /// Whether the log has taken what it was told of this client, as far as that is known.
+    fn is_noted(&mut self) -> bool {
+        let Duty::Note(_, noting) = &mut self.duty else {
+            return true;
+        };
+        match noting
+            .as_mut()
+            .map(tokio::sync::oneshot::Receiver::try_recv)
+        {
+            None | Some(Err(TryRecvError::Empty)) => true,
+            Some(outcome) => {
+                *noting = None;
+                matches!(outcome, Ok(Ok(halley_shard::SessionOutcome::Done)))
+            }
+        }
+    }
+}
+
+impl<T> Cohort<T> {
+    /// Takes up the next request of a member that was answered: it has the name `request`, confirms `shown`, and is otherwise
+    /// like the last one. `false` where it has to be taken up by itself.
+    pub fn ask(&mut self, number: usize, request: &str, shown: i64) -> bool {
+        let turn = self.turns.get(number);
+        let is_next = turn
+            .is_some_and(|turn| turn.state == State::Answered && turn.lacks >= self.recent.first());
+        let Some(member) = self.members.get_mut(number).and_then(Option::as_mut) else {
+            return false;
+        };
+        let acks = self.kind.acks;
+        let last = &member.connecting.asked.request;
+        let is_usual = is_next
+            && (1..=REQUEST_BYTES_MAX).contains(&request.len())
+            && shown == member.number
+            && (acks || request != last)
+            && !member.connecting.seated.seat.has_any();
+        let follows = follows(last, request);
+        if !is_usual || !member.is_noted() {
+            return false;
+        }
+        let Ok(reads) = self.sessions.hub().share(member.connecting.asked.client) else {
+            return false;
+        };
+        member.reads = Some(reads);
+        let connecting = &mut member.connecting;
+        connecting.ask_again(request, shown);
+        if let Some(shown) = &mut connecting.shown {
+            shown.places.clone_from(&member.at.places);
+            shown.cut = member.at.cut;
+            connecting.leaves_behind = Some(member.after);
+            connecting.seated.seat.note_place(&member.at);
+            self.wait(number);
+        } else {
+            let due = connecting.ends();
+            self.unplaced.push(number);
+            self.set(number, State::Asked { follows }, due);
+        }
+        true
+    }
+
+    /// Has a member wait from now on.
+    pub(super) fn wait(&mut self, number: usize) {
+        let member = self.member(number);
+        let ends = member.connecting.ends();
+        let due = match member.duty {
+            Duty::Settle => ends.min(member.connecting.began + SETTLED),
+            Duty::Note(..) | Duty::None => ends,
+        };
+        self.set(number, State::Waits, due);
+    }
+
+    /// Finds out when the requests came of those who confirm nothing; the leader is asked only for those whose clients may have
+    /// been elsewhere in between.
+    pub(super) async fn place_requests(&mut self) -> Result<(), Apart> {
+        let unplaced = std::mem::take(&mut self.unplaced);
+        let (mut here, mut head) = (None, None);
+        for follows in [true, false] {
+            for number in unplaced.iter().copied() {
+                if self.turns[number].state != (State::Asked { follows }) {
+                    continue;
+                }
+                let as_of = match (follows, here, head) {
+                    (true, Some(here), _) => here,
+                    (true, None, _) => {
+                        *here.insert(self.record(number, Revision::ZERO).await?.as_of)
+                    }
+                    (false, _, known) => {
+                        let leader = match known {
+                            Some(known) => known,
+                            None => self.sessions.head(&self.kept).await.map_err(|_| Apart)?,
+                        };
+                        let record = self.record(number, *head.insert(leader)).await?;
+                        if last_given(&record) != Some(self.member(number).after) {
+                            self.release(number);
+                            continue;
+                        }
+                        record.as_of
+                    }
+                };
+                self.place(number, as_of, follows);
+            }
+        }
+        Ok(())
+    }
+
+    async fn record(&mut self, number: usize, at_least: Revision) -> Result<Record, Apart> {
+        let id = self.member(number).connecting.asked.name.id;
+        let at_least = at_least.max(self.kept.seats.told());
+        let record = self.sessions.read_record(&self.kept, id, at_least);
+        record.await.map_err(|_| Apart)
+    }
+
+    /// A request came when its shard was `as_of` there, and confirms the last batch.
+    fn place(&mut self, number: usize, as_of: Revision, is_own_word: bool) {
+        let member = self.member(number);
+        let connecting = &mut member.connecting;
+        let received = came(as_of, connecting.node_ms, member.after);
+        connecting.received = Some(Box::new((received, member.after)));
+        if is_own_word {
+            connecting.word = OwnWord::Taken;
+        }
+        member.duty = Duty::Settle;
+        self.wait(number);
+    }
+}
+
+/// When the request came whose batch the log has.
+fn last_given(record: &Record) -> Option<Received> {
+    Some(record.session.as_deref()?.given.as_ref()?.received)
+}
