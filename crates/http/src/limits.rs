@@ -123,6 +123,11 @@ pub(crate) const SPOKE_LATELY: Duration = Duration::from_secs(1);
 pub(crate) const ALONE_TIME: Duration = Duration::from_secs(10);
 /// Requests that wait for the same, from which on their sessions become a cohort: that takes two descriptors.
 pub(crate) const SESSIONS_TOGETHER_FROM: usize = 16;
+/// Such a cohort ends that has had no more members than this, for so long.
+pub(crate) const SESSIONS_FEW: usize = 7;
+pub(crate) const SESSIONS_FEW_TIME: Duration = Duration::from_secs(30);
+/// How long it waits for the log before those go on by themselves who need not wait.
+pub(crate) const STUCK_TIME: Duration = Duration::from_secs(1);
 /// Requests for which a session's connection stays by itself that left a cohort for asking otherwise, or for being slow.
 pub(crate) const ALONE_REQUESTS: u8 = 8;
 /// Connections that join or leave such a cohort before others have their turn.

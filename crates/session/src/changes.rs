@@ -186,6 +186,10 @@ impl Changes {
         let count = waiting.iter().take_while(fits).count();
         let count = count.clamp(1, SESSION_CHANGES_MAX).min(waiting.len());
         let taken: Vec<_> = waiting.drain(..count).collect();
+        if waiting.is_empty() {
+            // After a rush.
+            waiting.shrink_to(2 * count);
+        }
         *pushed -= taken.iter().filter(|one| one.room.is_none()).count();
         taken
     }

@@ -8,11 +8,13 @@ pub(crate) mod alone;
 mod answering;
 mod asking;
 mod joining;
+mod noting;
 mod recent;
 mod watching;
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
+use halley_log::LogError;
 use halley_shard::{Received, Revision};
 
 use crate::{
@@ -27,6 +29,7 @@ use crate::{
 
 pub use answering::Batch;
 pub use joining::{Fit, Kind};
+use noting::Noting;
 use recent::Recent;
 
 /// See the module. Each member has a `T` with it, by which it is answered, and a number for as long as it is one.
@@ -43,6 +46,7 @@ pub struct Cohort<T> {
     free: Vec<usize>,
     /// Members that confirm nothing and have asked, of whose requests it is not known yet when they came.
     unplaced: Vec<usize>,
+    noting: Option<Noting>,
     left: Vec<Left<T>>,
     /// How many members have been answered, and have not asked again.
     answered: usize,
@@ -65,6 +69,8 @@ pub struct Cohort<T> {
 pub struct Left<T> {
     /// Its request, if that is still to be answered.
     pub connecting: Option<Connecting>,
+    /// It left because its session may have changed, and may join a cohort again.
+    pub may_return: bool,
     /// What it had with it.
     pub with: T,
 }
@@ -96,6 +102,8 @@ enum Duty {
     Note(Duration, Option<Outcome>),
     /// That the last batch has arrived.
     Settle,
+    /// Nothing, once the member is given the batch that the log was asked to note.
+    Give,
     None,
 }
 
@@ -166,12 +174,14 @@ impl<T> Cohort<T> {
             with,
             ..
         } = member;
-        if matches!(duty, Duty::Settle) {
-            drop(Settling::new(
+        match duty {
+            Duty::Settle => drop(Settling::new(
                 &self.kept.changes,
                 connecting.asked.name,
                 after,
-            ));
+            )),
+            Duty::Give => connecting.refuse(LogError::UnknownOutcome.into()),
+            Duty::Note(..) | Duty::None => {}
         }
         let is_answered = state == State::Answered;
         self.answered -= usize::from(is_answered);
@@ -179,8 +189,12 @@ impl<T> Cohort<T> {
             // Its next request is here already, and knows where it is.
             connecting.leaves_behind = None;
         }
-        let connecting = (!is_answered).then_some(connecting);
-        self.left.push(Left { connecting, with });
+        let may_return = connecting.seated.seat.has(Word::Changed) && connecting.looked.is_none();
+        self.left.push(Left {
+            connecting: (!is_answered).then_some(connecting),
+            may_return,
+            with,
+        });
     }
 
     /// The numbers that members may have.

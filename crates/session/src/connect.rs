@@ -192,6 +192,11 @@ impl Connecting {
         }
     }
 
+    /// This is what it is answered with.
+    pub(crate) fn refuse(&mut self, refused: Refused) {
+        self.looked = Some(Box::new(Err(refused)));
+    }
+
     /// Becomes the next request of its client, which has just come and is like this one otherwise.
     pub(crate) fn ask_again(&mut self, request: &str, shown: i64) {
         let clock = &self.sessions.env().clock;

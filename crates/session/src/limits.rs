@@ -14,7 +14,7 @@ pub(crate) const WATCH_EVERY: Duration = Duration::from_millis(100);
 pub(crate) const BEHIND_MAX: u32 = 100;
 /// How long a node that starts may take to learn that there are sessions.
 pub(crate) const STARTED_WITHIN: Duration = Duration::from_secs(5);
-/// Whoever confirms events has gone if he does not ask again within this time.
+/// A client that confirms events has gone if it does not ask again within this time, and any member leaves its cohort then.
 pub(crate) const GONE_AFTER: Duration = Duration::from_secs(1);
 /// How long a node knows up to where there was nothing for a client that confirms nothing, until that asks again.
 pub(crate) const QUIET_TIME: Duration = Duration::from_secs(60);

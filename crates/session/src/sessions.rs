@@ -337,11 +337,23 @@ impl Sessions {
     /// # Errors
     /// [`Refused`]
     pub async fn look(&self, name: &Name) -> Result<(Vec<u8>, Vec<Interest>), Refused> {
+        let (who, interests, _) = self.look_at(name).await?;
+        Ok((who, interests))
+    }
+
+    /// The same, and since when that is so.
+    ///
+    /// # Errors
+    /// [`Refused`]
+    pub async fn look_at(
+        &self,
+        name: &Name,
+    ) -> Result<(Vec<u8>, Vec<Interest>, Revision), Refused> {
         let Some(session) = self.present(name).await? else {
-            return Ok((Vec::new(), Vec::new()));
+            return Ok((Vec::new(), Vec::new(), Revision::ZERO));
         };
         let interests = session.subscriptions.iter().map(|one| one.interest.clone());
-        Ok((session.who.clone(), interests.collect()))
+        Ok((session.who.clone(), interests.collect(), session.revision))
     }
 
     /// What is remembered of a session that may still be one; nothing where it is young and has asked for nothing.

@@ -248,12 +248,12 @@ async fn numbers_go_on_with_one_cut_where_the_client_reads_elsewhere() {
 #[tokio::test(start_paused = true)]
 async fn a_pattern_has_no_gap_where_channels_of_others_are_erased() {
     for acks in [true, false] {
-        others_are_erased(acks).await;
+        others_are_erased(&nodes(16), acks).await;
+        others_are_erased(&nodes(16).in_cohorts(), acks).await;
     }
 }
 
-async fn others_are_erased(acks: bool) {
-    let nodes = nodes(16);
+async fn others_are_erased(nodes: &Nodes, acks: bool) {
     let name = nodes.open(acks).await;
     nodes.subscribe(0, &name, &["/mine/*"]).await;
     nodes.publish("/mine/a", 1).await;

@@ -49,7 +49,7 @@ pub(crate) async fn connect(
 }
 
 async fn join(mut connecting: Connecting) -> Result<Cohort<()>, Connecting> {
-    let Some((kind, _)) = connecting.kind().await else {
+    let Some((kind, _)) = connecting.kind(None).await else {
         return Err(connecting);
     };
     let Some(mut cohort) = Cohort::begin(kind, &mut connecting).await else {

@@ -146,7 +146,7 @@ impl Held {
         };
         let kind = tokio::select! {
             biased;
-            kind = held.connect.connecting().kind() => kind,
+            kind = held.connect.kind() => kind,
             () = heard::gone(&mut self.line, &mut self.heard) => return None,
         };
         let front = Arc::clone(&self.client.front);

@@ -104,18 +104,14 @@ fn from(streams_together_from: usize) -> HttpConfig {
     }
 }
 
-/// A node whose time passes when it is told to, and one member that waits there.
-async fn leaping(config: HttpConfig, confirms: bool) -> (Node, Arc<Leaping>, Regular) {
+/// A node and its clock. Sessions cannot begin once that is stopped.
+async fn leaping(config: HttpConfig) -> (Node, Arc<Leaping>) {
     let clock = Arc::new(Leaping::new());
     let env = Env {
         clock: clock.clone(),
         ..Env::system()
     };
-    let node = Node::on(env, config, 1, Settings::default()).await;
-    let mut one = Regular::new(&node, confirms).await;
-    one.wait().await;
-    until_together(&node, 1).await;
-    (node, clock, one)
+    (Node::on(env, config, 1, Settings::default()).await, clock)
 }
 
 #[tokio::test]
@@ -123,13 +119,16 @@ async fn answers_are_the_same_to_the_byte() {
     for confirms in [true, false] {
         let mut told = Vec::new();
         for together in [0, 1] {
-            let node = Node::configured(from(together)).await;
+            let (node, clock) = leaping(from(together)).await;
             let line = node.connect().await;
             let mut one = Regular::on(line, json!({"ack": confirms, "replay": true})).await;
+            clock.stop();
             let mut answers = Vec::new();
             for number in 0..12 {
                 one.wait().await;
                 until_together(&node, together).await;
+                // Should it leave, there is no room for another cohort.
+                node.server.set_connections_max(1);
                 node.publish("/a", &format!("{{\"n\":{number}}}")).await;
                 let (_, _, mut answer) = one.told().await;
                 assert!(answer.headers.remove("date").is_some());
@@ -178,9 +177,10 @@ async fn many_become_a_cohort_and_each_gets_everything_once_at_its_own_pace() {
 
 #[tokio::test]
 async fn who_takes_a_part_of_an_answer_gets_the_rest_and_holds_nobody_up() {
-    let node = Node::configured(from(1)).await;
+    let (node, clock) = leaping(from(1)).await;
     let mut slow = Regular::on(node.connect_narrowly().await, json!({"ack": true})).await;
     let mut quick = Regular::new(&node, true).await;
+    clock.stop();
     slow.wait().await;
     until_together(&node, 1).await;
     quick.wait().await;
@@ -190,6 +190,8 @@ async fn who_takes_a_part_of_an_answer_gets_the_rest_and_holds_nobody_up() {
     let events = json!(vec![event; 10]).to_string();
     let published = node.post("/v1/publish", "", &events).await;
     assert_eq!(published.status, 200, "{published:?}");
+    // Neither has room for it.
+    until_together(&node, 0).await;
     for one in [&mut quick, &mut slow] {
         let mut all = one.hears().await;
         while all.len() < 10 {
@@ -202,19 +204,20 @@ async fn who_takes_a_part_of_an_answer_gets_the_rest_and_holds_nobody_up() {
 
 #[tokio::test]
 async fn whatever_else_a_member_says_is_answered() {
-    let node = Node::configured(from(1)).await;
     let connect = json!({"channel": "/meta/connect"});
     for way in 0..5 {
-        until_together(&node, 0).await;
+        let (node, clock) = leaping(from(1)).await;
+        let other = Regular::new(&node, true).await.client;
         let mut one = Regular::new(&node, true).await;
+        clock.stop();
         one.wait().await;
         until_together(&node, 1).await;
         node.publish("/a", "1").await;
         assert_eq!(one.hears().await, [1]);
         let shown = one.ext["ack"].clone();
         match way {
-            // Another session by the same connection, which knows nothing of this one's number.
-            0 => one.client = Regular::new(&node, true).await.client,
+            // Another session by the same connection.
+            0 => one.client = other,
             1 => one.headers = "accept: */*\r\n",
             2 => one.ext["long"] = "x".repeat(5_000).into(),
             _ => {}
@@ -230,7 +233,7 @@ async fn whatever_else_a_member_says_is_answered() {
         assert_eq!(one.hears().await, [2], "{way}");
         assert!(one.ext["ack"].as_u64() > shown.as_u64());
         if way == 4 {
-            assert_eq!(one.line.answer().await.offsets().len(), 10);
+            assert_eq!(one.line.answer().await.offsets(), [1, 2]);
         }
     }
 }
@@ -251,7 +254,6 @@ async fn a_member_is_answered_when_its_session_changes_or_its_node_goes() {
         beside(&one.client, subscribe).await;
         node.publish("/b", "1").await;
         assert_eq!(one.hears().await, [1]);
-        until_together(&node, 0).await;
         one.wait().await;
         beside(&one.client, json!({"channel": "/meta/disconnect"})).await;
         assert_eq!(one.told().await.1["advice"]["reconnect"], "none");
@@ -278,7 +280,11 @@ async fn time_passes_for_members_too() {
             connection_age_max: Some(Duration::from_secs(60)),
             ..from(1)
         };
-        let (node, clock, mut one) = leaping(config, confirms).await;
+        let (node, clock) = leaping(config).await;
+        let mut one = Regular::new(&node, confirms).await;
+        clock.stop();
+        one.wait().await;
+        until_together(&node, 1).await;
         clock.leap(Duration::from_secs(26));
         assert!(one.hears().await.is_empty());
         // It does not ask again.
@@ -359,4 +365,53 @@ async fn a_member_counts_among_the_pages_of_its_browser() {
         told = other.told() => told,
     };
     assert_eq!(crowded["advice"]["multiple-clients"], true, "{crowded}");
+}
+
+#[tokio::test]
+async fn nobody_waits_long_for_the_batch_of_another() {
+    let (leads, is_led) = tokio::sync::watch::channel(true);
+    let node = Node::led_with(from(1), is_led);
+    let beside = node.beside();
+    let mut all = [
+        Regular::new(&node, false).await,
+        Regular::new(&node, false).await,
+    ];
+    for (number, one) in all.iter_mut().enumerate() {
+        one.wait().await;
+        until_together(&node, number + 1).await;
+    }
+    beside.publish("/a", "1").await;
+    let [waits, other] = &mut all;
+    assert_eq!([waits.hears().await, other.hears().await], [[1], [1]]);
+    leads.send_replace(false);
+    waits.wait().await;
+    beside.publish("/a", "2").await;
+    // Any sooner it would be answered before the log is asked.
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    let handshake = other.ask(json!({"channel": "/meta/handshake"})).await;
+    assert_eq!(handshake["successful"], true);
+    leads.send_replace(true);
+    let (data, _, answer) = waits.told().await;
+    assert!(
+        data == [2] && !answer.text().contains("repeat"),
+        "{answer:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_cohort_of_few_gives_its_descriptors_back() {
+    let (node, clock) = leaping(HttpConfig::default()).await;
+    let mut all = Vec::new();
+    for _ in 0..16 {
+        let mut one = Regular::new(&node, true).await;
+        one.wait().await;
+        all.push(one);
+    }
+    // The last of them has begun it, and the others are to join with their next request.
+    until_together(&node, 1).await;
+    clock.leap(Duration::from_secs(31));
+    until_together(&node, 0).await;
+    for one in &mut all {
+        assert!(one.hears().await.is_empty());
+    }
 }

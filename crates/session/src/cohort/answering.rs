@@ -6,17 +6,15 @@
 use std::{sync::Arc, time::Duration};
 
 use halley_hub::Delivery;
-use halley_log::LogError;
-use halley_shard::{SessionChange, SessionOutcome, limits::SESSION_CHANGES_MAX};
+use halley_shard::{SessionChange, limits::SESSION_CHANGES_MAX};
 
 use super::{Apart, Cohort, Duty, State};
 use crate::{
-    Asked, Refused,
+    Asked,
     confirming::raise,
     limits::{GONE_AFTER, NOTED_EVERY_MS, READ_TIME},
     numbers::Shown,
     reading::{Place, place_of},
-    recalling::OwnWord,
 };
 
 /// Members that are to be answered now, each with the events that it lacks of these.
@@ -57,34 +55,42 @@ impl<T> Cohort<T> {
     /// Those that are to be answered next, if there are any; each is to be [given](Cohort::give) its events before anything
     /// else is done. Whoever `may_not` be answered here leaves.
     ///
+    /// Whoever gives up waiting for it must [release the others](Cohort::release_others), and may then ask once more.
+    ///
     /// # Errors
     /// [`Apart`]
     pub async fn next(
         &mut self,
         may_not: impl FnMut(&mut T) -> bool,
     ) -> Result<Option<Batch>, Apart> {
-        self.place_requests().await?;
-        let mut members = self.due();
+        if self.noting.is_none() {
+            self.place_requests().await?;
+            let members = self.due();
+            if members.is_empty() {
+                return Ok(None);
+            }
+            let place = self.place_for_all().await?;
+            if self.kind.acks {
+                let (at, number) = self.number(&place).await?;
+                return Ok(self.batch(members, at, Some(number)));
+            }
+            self.begin_noting(members, &place, may_not);
+        }
+        let (members, at) = self.noted().await?;
+        Ok(self.batch(members, at, None))
+    }
+
+    fn batch(&self, members: Vec<usize>, at: Shown, number: Option<i64>) -> Option<Batch> {
         let lacks = members.iter().map(|number| self.turns[*number].lacks);
-        let Some(first) = lacks.min() else {
-            return Ok(None);
-        };
-        let place = self.place_for_all().await?;
-        let (at, number) = match self.kind.acks {
-            true => self
-                .number(&place)
-                .await
-                .map(|(at, number)| (at, Some(number)))?,
-            false => (self.note_given(&mut members, &place, may_not).await?, None),
-        };
-        Ok(Some(Batch {
+        let first = lacks.min()?;
+        Some(Batch {
             members,
             events: self.recent.from(first).cloned().collect(),
             number,
             first,
             at: Arc::new(at),
             made: self.now(),
-        }))
+        })
     }
 
     /// Who has to be answered, as many as the log takes at a time; everybody has his turn.
@@ -142,63 +148,6 @@ impl<T> Cohort<T> {
         Ok((at, number))
     }
 
-    /// Has the log remember that `members` are given everything up to `place`; those of whom it does not leave.
-    async fn note_given(
-        &mut self,
-        members: &mut Vec<usize>,
-        place: &Place,
-        mut may_not: impl FnMut(&mut T) -> bool,
-    ) -> Result<Shown, Apart> {
-        let mut changes = Vec::with_capacity(members.len());
-        members.retain(|number| {
-            let member = self.member(*number);
-            let connecting = &mut member.connecting;
-            if connecting.seated.seat.has_any() || may_not(&mut member.with) {
-                self.release(*number);
-                return false;
-            }
-            // The log is told by what follows.
-            member.duty = Duty::None;
-            let given = connecting.batch(Some(&member.at.places), place);
-            let after = member.after;
-            changes.push((
-                connecting.asked.name.id,
-                SessionChange::Give { given, after },
-            ));
-            true
-        });
-        let outcomes = self.kept.changes.make_all(changes, self.sessions.env());
-        let mut outcomes = outcomes.await.into_iter();
-        let mut has_failed = false;
-        members.retain(|number| {
-            let member = self.member(*number);
-            let connecting = &mut member.connecting;
-            match outcomes.next().unwrap_or(Err(LogError::UnknownOutcome)) {
-                Ok(SessionOutcome::Done) => {
-                    member.after = connecting.received();
-                    return true;
-                }
-                Ok(SessionOutcome::Passed) => connecting.word = OwnWord::Refused,
-                Ok(outcome) => connecting.looked = Some(Box::new(Err(outcome.into()))),
-                Err(error) => {
-                    has_failed = true;
-                    connecting.looked = Some(Box::new(Err(Refused::Log(error))));
-                }
-            }
-            self.release(*number);
-            false
-        });
-        if has_failed && members.is_empty() {
-            // Each of the others would wait for as long again.
-            return Err(Apart);
-        }
-        let places = place.each.iter().map(|at| at.unwrap_or_default());
-        Ok(Shown {
-            places: places.collect(),
-            cut: 0,
-        })
-    }
-
     /// A member of `batch` is answered now: its request, how many of the batch's events it has already, and what it has with
     /// it. Nothing where it has left instead.
     pub fn give(&mut self, batch: &Batch, number: usize) -> Option<(&Asked, usize, &mut T)> {
@@ -218,6 +167,9 @@ impl<T> Cohort<T> {
             let noted = SessionChange::Give { given, after };
             *noting = Some(self.kept.changes.push(connecting.asked.name.id, noted));
             *due = batch.made + Duration::from_millis(NOTED_EVERY_MS);
+        }
+        if matches!(member.duty, Duty::Give) {
+            member.duty = Duty::None;
         }
         connecting.is_answered = true;
         member.at = Arc::clone(&batch.at);

@@ -2,11 +2,16 @@
 //!
 //! Invariant: it is taken up here only if it confirms the last answer, and nothing else was given to its client since.
 
-use halley_shard::{Received, Revision, limits::REQUEST_BYTES_MAX};
+use futures_util::future::join_all;
+use halley_shard::{
+    Received, Revision, SessionOutcome,
+    limits::{REQUEST_BYTES_MAX, SESSION_CHANGES_MAX},
+};
 use tokio::sync::oneshot::error::TryRecvError;
 
 use super::{Apart, Cohort, Duty, Member, State};
 use crate::{
+    changes::Outcome,
     connect::came,
     limits::SETTLED,
     recalling::{OwnWord, follows},
@@ -19,14 +24,11 @@ impl<T> Member<T> {
         let Duty::Note(_, noting) = &mut self.duty else {
             return true;
         };
-        match noting
-            .as_mut()
-            .map(tokio::sync::oneshot::Receiver::try_recv)
-        {
+        match noting.as_mut().map(Outcome::try_recv) {
             None | Some(Err(TryRecvError::Empty)) => true,
             Some(outcome) => {
                 *noting = None;
-                matches!(outcome, Ok(Ok(halley_shard::SessionOutcome::Done)))
+                matches!(outcome, Ok(Ok(SessionOutcome::Done)))
             }
         }
     }
@@ -79,7 +81,7 @@ impl<T> Cohort<T> {
         let ends = member.connecting.ends();
         let due = match member.duty {
             Duty::Settle => ends.min(member.connecting.began + SETTLED),
-            Duty::Note(..) | Duty::None => ends,
+            Duty::Note(..) | Duty::Give | Duty::None => ends,
         };
         self.set(number, State::Waits, due);
     }
@@ -88,41 +90,48 @@ impl<T> Cohort<T> {
     /// been elsewhere in between.
     pub(super) async fn place_requests(&mut self) -> Result<(), Apart> {
         let unplaced = std::mem::take(&mut self.unplaced);
-        let (mut here, mut head) = (None, None);
-        for follows in [true, false] {
-            for number in unplaced.iter().copied() {
-                if self.turns[number].state != (State::Asked { follows }) {
-                    continue;
+        let those = |follows| {
+            let is = |number: &usize| self.turns[*number].state == State::Asked { follows };
+            unplaced.iter().copied().filter(is).collect::<Vec<_>>()
+        };
+        let (next, doubtful) = (those(true), those(false));
+        if let Some(first) = next.first() {
+            let as_of = self.record(*first, Revision::ZERO).await?.as_of;
+            next.into_iter()
+                .for_each(|number| self.place(number, as_of, true));
+        }
+        if doubtful.is_empty() {
+            return Ok(());
+        }
+        let head = self.sessions.head(&self.kept).await.map_err(|_| Apart)?;
+        // On an edge each is a question to another node.
+        for some in doubtful.chunks(SESSION_CHANGES_MAX) {
+            let records = join_all(some.iter().map(|number| self.record(*number, head))).await;
+            for (number, record) in some.iter().copied().zip(records) {
+                let after = self.member(number).after;
+                match record {
+                    Ok(record) if last_given(&record) == Some(after) => {
+                        self.place(number, record.as_of, false)
+                    }
+                    Ok(_) | Err(Apart) => self.release(number),
                 }
-                let as_of = match (follows, here, head) {
-                    (true, Some(here), _) => here,
-                    (true, None, _) => {
-                        *here.insert(self.record(number, Revision::ZERO).await?.as_of)
-                    }
-                    (false, _, known) => {
-                        let leader = match known {
-                            Some(known) => known,
-                            None => self.sessions.head(&self.kept).await.map_err(|_| Apart)?,
-                        };
-                        let record = self.record(number, *head.insert(leader)).await?;
-                        if last_given(&record) != Some(self.member(number).after) {
-                            self.release(number);
-                            continue;
-                        }
-                        record.as_of
-                    }
-                };
-                self.place(number, as_of, follows);
             }
         }
         Ok(())
     }
 
-    async fn record(&mut self, number: usize, at_least: Revision) -> Result<Record, Apart> {
-        let id = self.member(number).connecting.asked.name.id;
-        let at_least = at_least.max(self.kept.seats.told());
+    fn record(
+        &self,
+        number: usize,
+        at_least: Revision,
+    ) -> impl Future<Output = Result<Record, Apart>> + use<'_, T> {
+        let member = self.members[number].as_ref().expect("it has asked");
+        let (id, at_least) = (
+            member.connecting.asked.name.id,
+            at_least.max(self.kept.seats.told()),
+        );
         let record = self.sessions.read_record(&self.kept, id, at_least);
-        record.await.map_err(|_| Apart)
+        async { record.await.map_err(|_| Apart) }
     }
 
     /// A request came when its shard was `as_of` there, and confirms the last batch.

@@ -54,8 +54,9 @@ impl Kind {
 
 impl Connecting {
     /// Of what kind a cohort is that it may join, and how many of that kind are outside of any, itself among them; nothing where
-    /// it must be by itself. To be asked once, before it is answered.
-    pub async fn kind(&mut self) -> Option<(Kind, usize)> {
+    /// it must be by itself. To be asked before it is answered. Where its client's rights were `judged` by its session
+    /// [as it was](crate::Sessions::look_at) at some revision, that must not have changed.
+    pub async fn kind(&mut self, judged: Option<Revision>) -> Option<(Kind, usize)> {
         let Habits { acks, replays, .. } = self.asked.name.habits;
         let is_usual = self.asked.is_alone
             && !self.left().is_zero()
@@ -64,9 +65,14 @@ impl Connecting {
         if !is_usual {
             return None;
         }
+        // What it was told of is read now.
+        self.seated.was_told();
         let record = self.record().await;
         let record = self.looked.insert(Box::new(record));
         let session = record.as_ref().as_ref().ok()?.session.as_deref()?;
+        if judged.is_some_and(|judged| judged != session.revision) {
+            return None;
+        }
         let interests = session.subscriptions.iter().map(|one| one.interest.clone());
         let mut interests: Vec<_> = interests.collect();
         interests.sort_unstable();
@@ -113,7 +119,8 @@ impl<T> Cohort<T> {
                 recent.subscription.ready().await;
                 recent.take(kind.budget()).ok()?;
             }
-            Some(recent)
+            // Whoever lacks more than one answer would be left behind at once.
+            recent.subscription.is_idle().then_some(recent)
         };
         let recent = tokio::select! {
             biased;
@@ -130,6 +137,7 @@ impl<T> Cohort<T> {
             turns: Vec::new(),
             free: Vec::new(),
             unplaced: Vec::new(),
+            noting: None,
             left: Vec::new(),
             answered: 0,
             has_work: false,

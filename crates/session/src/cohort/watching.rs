@@ -60,9 +60,7 @@ impl<T> Cohort<T> {
                 drop(Settling::new(&self.kept.changes, name, after));
                 self.wait(number);
             }
-            State::Waits if self.kind.acks => self.set(number, State::Overdue, now),
-            // The log is told of no answer without events.
-            State::Waits => self.release(number),
+            State::Waits => self.set(number, State::Overdue, now),
         }
     }
 }

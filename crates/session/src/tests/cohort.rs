@@ -2,9 +2,13 @@
 
 mod serving;
 
+use std::task::Waker;
+
+use halley_log::limits::FEED_ENTRIES_MAX;
 use halley_shard::{Retention, limits::SESSION_MS};
 
 use super::*;
+use crate::Cohort;
 
 pub(super) use serving::{Counted, Serving};
 
@@ -181,14 +185,93 @@ async fn what_is_gone_is_told() {
             retention,
             ..Settings::default()
         };
-        let nodes = nodes_with(1, settings).in_cohorts();
+        let (nodes, gate) = lagging::nodes_behind(Duration::ZERO, settings);
+        let nodes = nodes.in_cohorts();
         let mut client = Client::new(&nodes, acks).await;
-        for data in 1..=5 {
-            nodes.publish("/a", data).await;
+        client.hear(&nodes, 0).await;
+        let missing = async {
+            settle().await;
+            gate.set_closed(true);
+            // More than is kept for a node that follows.
+            for data in 1..=FEED_ENTRIES_MAX as u64 + 2_000 {
+                nodes
+                    .publish(if data <= 5 { "/a" } else { "/b" }, data)
+                    .await;
+            }
+            gate.set_closed(false);
+        };
+        let (mut told, ()) = tokio::join!(client.ask(&nodes, 0, LONG), missing);
+        while told.last().is_none_or(|last| last != "/a=5") {
+            told.extend(client.ask(&nodes, 0, LONG).await);
         }
-        // A node has events for a while beyond what is kept.
-        tokio::time::sleep(Duration::from_secs(120)).await;
-        assert_eq!(client.ask(&nodes, 0, LONG).await, ["/a!", "/a=4", "/a=5"]);
+        assert!(
+            told.ends_with(&["/a!", "/a=4", "/a=5"].map(String::from)),
+            "{told:?}"
+        );
+    }
+}
+
+/// Faye's numbers seldom show that one follows the other.
+#[tokio::test(start_paused = true)]
+async fn the_log_is_asked_about_many_members_at_once() {
+    let away = Duration::from_millis(20);
+    let nodes = lagging::nodes_behind(away, Settings::default())
+        .0
+        .in_cohorts();
+    let mut clients = join_all((0..200).map(|_| Client::new(&nodes, false))).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    for data in 0..4 {
+        let began = tokio::time::Instant::now();
+        nodes.publish("/a", data).await;
+        let asks = clients.iter_mut().map(async |client| {
+            client.request += 1;
+            assert_eq!(client.ask(&nodes, 0, LONG).await, [format!("/a={data}")]);
+        });
+        join_all(asks).await;
+        assert!(began.elapsed() <= 15 * away, "{:?}", began.elapsed());
+    }
+    assert!(nodes.counted().stayed >= 200, "{:?}", nodes.counted());
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_is_not_given_the_batch_that_the_log_has_noted_hears_that_he_failed() {
+    let nodes = nodes(1);
+    let client = Client::new(&nodes, false).await;
+    nodes.publish("/a", 1).await;
+    settle().await;
+    let taken = nodes.each[0].take_up(asked(&client.name, 2, 0, LONG)).await;
+    let mut connecting = taken.expect("it is taken up");
+    let (kind, _) = connecting.kind(None).await.expect("it may join");
+    let mut cohort = Cohort::begin(kind, &mut connecting)
+        .await
+        .expect("a cohort");
+    let fit = cohort.fit(&mut connecting).expect("it fits");
+    let number = cohort.admit((connecting, fit), (), |_| Waker::noop().clone());
+    assert!(
+        cohort
+            .next(|()| false)
+            .await
+            .is_ok_and(|batch| batch.is_some())
+    );
+    cohort.release(number);
+    let left = cohort.left().pop().and_then(|left| left.connecting);
+    let answered = left.expect("it waits").answer().await;
+    assert!(matches!(answered, Err(Refused::Log(_))), "{answered:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn nobody_joins_whose_session_has_changed_since_his_rights_were_found() {
+    let nodes = nodes(1);
+    let client = Client::new(&nodes, true).await;
+    let (_, _, judged) = nodes.each[0]
+        .look_at(&client.name)
+        .await
+        .expect("a session");
+    for may_join in [true, false] {
+        let asked = asked(&client.name, 2, client.shown, LONG);
+        let mut connecting = nodes.each[0].take_up(asked).await.expect("it is taken up");
+        assert_eq!(connecting.kind(Some(judged)).await.is_some(), may_join);
+        nodes.subscribe(1, &client.name, &["/b"]).await;
     }
 }
 

@@ -16,11 +16,34 @@ use super::*;
 
 /// Stops what is followed, for as long as it is closed.
 #[derive(Debug, Default)]
-struct Gate {
+pub(super) struct Gate {
     closed: AtomicBool,
     opened: Notify,
     /// What is read meanwhile, where the node cannot ask for more either.
     read: Mutex<Option<ReadAnswer>>,
+    /// How long reading takes, as on an edge.
+    away: Duration,
+}
+
+/// Two nodes, the first of which is so far `away` from the log, and hears of nothing while its gate is closed.
+pub(super) fn nodes_behind(away: Duration, settings: Settings) -> (Nodes, Arc<Gate>) {
+    let mut nodes = nodes_with(1, settings);
+    let gate = Arc::new(Gate {
+        away,
+        ..Gate::default()
+    });
+    let (log, env) = (nodes.each[1].hub().log(), nodes.each[1].env());
+    let far = Arc::new(Lagging(Arc::clone(log), Arc::clone(&gate)));
+    let hub = Hub::start(far, env.clone(), HubConfig::default());
+    nodes.each[0] = Sessions::new(hub, nodes.publisher.clone(), env.clone());
+    (nodes, gate)
+}
+
+impl Gate {
+    pub(super) fn set_closed(&self, closed: bool) {
+        self.closed.store(closed, Ordering::Release);
+        self.opened.notify_waiters();
+    }
 }
 
 /// A node's way to the log, of which it hears nothing new while the gate is closed.
@@ -79,7 +102,12 @@ impl ShardLog for Lagging {
             };
             return Box::pin(async { known });
         }
-        self.0.read(shard, query, at_least, deadline)
+        Box::pin(async move {
+            if !self.1.away.is_zero() {
+                tokio::time::sleep(self.1.away).await;
+            }
+            self.0.read(shard, query, at_least, deadline).await
+        })
     }
 
     fn barrier(

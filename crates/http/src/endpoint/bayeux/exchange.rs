@@ -6,7 +6,7 @@ use bytes::Bytes;
 use halley_auth::{Caller, Verb, Who};
 use halley_log::PublishError;
 use halley_session::{Begins, Habits, Name, Refused};
-use halley_shard::{ChannelName, Interest, Offset};
+use halley_shard::{ChannelName, Interest, Offset, Revision};
 use halley_wire::{
     Code, Rejection,
     bayeux::{self, Acks, Advice, Answer, Message, Named, Reconnect},
@@ -49,6 +49,9 @@ enum Way {
     /// Requests: of this browser, where only so many of its requests may wait.
     Requests(Option<String>),
 }
+
+/// What a session reads, and since when; nothing where everybody may do everything.
+type Reads = Option<(Vec<Interest>, Revision)>;
 
 /// Why a message is refused.
 pub(crate) enum Wrong {
@@ -280,15 +283,15 @@ impl Exchange {
     }
 
     /// Whose message it is, in which session, and what that reads.
-    async fn session_of(&self, message: &Message) -> Result<(Who, Name, Vec<Interest>), Wrong> {
+    async fn session_of(&self, message: &Message) -> Result<(Who, Name, Reads), Wrong> {
         let who = self.who.clone()?;
         if message.channel.is_empty() {
             return Err(Wrong::Channel);
         }
         let name = message.client.as_deref().ok_or(Wrong::Session)?;
         let name = self.front.sessions().find(name).await?;
-        let (who, interests) = self.who_of(who, &name, message).await?;
-        Ok((who, name, interests))
+        let (who, reads) = self.who_of(who, &name, message).await?;
+        Ok((who, name, reads))
     }
 
     async fn shake_hands(
@@ -336,9 +339,9 @@ impl Exchange {
         who: Who,
         name: &Name,
         message: &Message,
-    ) -> Result<(Who, Vec<Interest>), Wrong> {
+    ) -> Result<(Who, Reads), Wrong> {
         match self.front.access().is_open() {
-            true => Ok((who, Vec::new())),
+            true => Ok((who, None)),
             false => Box::pin(self.recall(who, name, message)).await,
         }
     }
@@ -349,11 +352,11 @@ impl Exchange {
         who: Who,
         name: &Name,
         message: &Message,
-    ) -> Result<(Who, Vec<Interest>), Wrong> {
-        let (told, interests) = self.front.sessions().look(name).await?;
+    ) -> Result<(Who, Reads), Wrong> {
+        let (told, interests, revision) = self.front.sessions().look_at(name).await?;
         let shown = self.shown(message)?;
         let caller = caller_of(&self.front, name, &told, &shown).await?;
-        Ok((Who { caller, ..who }, interests))
+        Ok((Who { caller, ..who }, Some((interests, revision))))
     }
 
     /// Who asks by the token that a message shows, or else its request.

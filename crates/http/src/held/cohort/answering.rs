@@ -8,7 +8,10 @@ use std::io::{ErrorKind, Write as _};
 use halley_session::Batch;
 use halley_wire::bayeux::UsualAnswer;
 
-use super::open::{End, Open};
+use super::{
+    member::Member,
+    open::{End, Open},
+};
 use crate::{
     bare,
     endpoint::bayeux::{usual_answer, write_events},
@@ -26,14 +29,10 @@ struct Parts {
 }
 
 impl Open {
-    /// Answers those who are next; whether there were any.
-    pub(super) async fn answer(&mut self) -> Result<bool, End> {
+    /// Answers the members of `batch`.
+    pub(super) async fn answer(&mut self, batch: Batch) -> Result<(), End> {
         let front = self.front.clone();
         let clock = &front.env().clock;
-        let now = clock.monotonic();
-        let Some(batch) = self.cohort.next(|member| member.is_unusual(now)).await? else {
-            return Ok(false);
-        };
         self.gathering.rest()?;
         let mut starts = Vec::with_capacity(batch.events.len());
         let replays = self.cohort.kind().replays();
@@ -48,11 +47,12 @@ impl Open {
             let turn = front.cohorts().turn().await;
             let (now, date) = (clock.monotonic(), bare::date_line(clock.wall_ms()));
             for (count, number) in (1..).zip(&mut members) {
-                let is_unusual = self
-                    .cohort
-                    .with(number)
-                    .is_none_or(|member| member.is_unusual(now));
-                match is_unusual {
+                let is_unusual = |member: &mut Member| match batch.number {
+                    Some(_) => member.is_unusual(now),
+                    // The log has noted its batch: only the end of its right keeps it from that.
+                    None => !member.regular.may_read(now),
+                };
+                match self.cohort.with(number).is_none_or(is_unusual) {
                     true => self.cohort.release(number),
                     false => self.write(&batch, number, &date, &mut parts),
                 }
@@ -66,7 +66,7 @@ impl Open {
             tokio::task::yield_now().await;
             drop(turn);
         }
-        Ok(true)
+        Ok(())
     }
 
     fn write(&mut self, batch: &Batch, number: usize, date: &str, parts: &mut Parts) {

@@ -79,7 +79,12 @@ impl Member {
 }
 
 /// Has one that has left go on by itself.
-pub(super) fn go_on(Left { connecting, with }: Left<Member>, gathering: &Gathering) {
+pub(super) fn go_on(left: Left<Member>, gathering: &Gathering) {
+    let Left {
+        connecting,
+        may_return,
+        with,
+    } = left;
     let (heard, unwritten) = match with.rest.map(|rest| *rest) {
         Some(Rest::Gone) => return,
         Some(Rest::Heard(heard)) => (heard, Bytes::new()),
@@ -97,7 +102,7 @@ pub(super) fn go_on(Left { connecting, with }: Left<Member>, gathering: &Gatheri
         Some(connecting) => Waiting::Connect(HeldConnect {
             manner: Arc::clone(&with.repeated.meaning),
             repeated: Some(with.repeated),
-            connect: Connect::of_regular(connecting, with.regular),
+            connect: Connect::of_regular(connecting, with.regular, may_return),
         }),
         None => Waiting::Told(Some(with.repeated), unwritten),
     };

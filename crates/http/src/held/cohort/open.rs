@@ -2,10 +2,10 @@
 //!
 //! Invariant: others have their turn after a slice of its work; when it ends, every member goes on by itself.
 
-use std::{io, sync::Arc, task::Waker};
+use std::{io, sync::Arc, task::Waker, time::Duration};
 
 use halley_net::Gathering;
-use halley_session::{Apart, Cohort, Kind};
+use halley_session::{Apart, Batch, Cohort, Kind};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::{
@@ -16,7 +16,10 @@ use crate::{
     carrier::cohort::Ears,
     front::Front,
     held::{Held, Waiting},
-    limits::{GATHERED_FOR, GATHERED_FROM, LOOKED_AT, MOVED_AT},
+    limits::{
+        ALONE_REQUESTS, GATHERED_FOR, GATHERED_FROM, LOOKED_AT, MOVED_AT, SESSIONS_FEW,
+        SESSIONS_FEW_TIME, STUCK_TIME,
+    },
 };
 
 type Comers = UnboundedReceiver<Box<Held>>;
@@ -32,6 +35,8 @@ pub(super) struct Open {
     comer: Option<Box<Held>>,
     /// Those of keys and revocations that its members' rights were held against.
     changes: u64,
+    /// When it last had members enough to be worth its descriptors.
+    was_worth: Duration,
 }
 
 /// Why a cohort ends: its members go on by themselves.
@@ -61,20 +66,28 @@ pub(super) async fn serve(
     let mut open = Open::begin(&front, &kind, &mut first).await;
     match &mut open {
         Some(open) => {
-            open.comer = Some(first);
+            open.admit(first);
             while open.step(&mut comers, &members).await.is_ok() {
                 tokio::task::consume_budget().await;
             }
         }
-        None => front.tasks().hold(first),
+        None => {
+            first.client.alone = ALONE_REQUESTS;
+            front.tasks().hold(first);
+        }
     }
-    comers.close();
+    turn_away(&mut comers, &front).await;
     front.session_cohorts().forget(&kind);
-    while let Some(comer) = comers.recv().await {
-        front.tasks().hold(comer);
-    }
     if let Some(open) = open {
         open.scatter().await;
+    }
+}
+
+/// Nobody comes any more, and those who have go on by themselves.
+async fn turn_away(comers: &mut Comers, front: &Front) {
+    comers.close();
+    while let Some(comer) = comers.recv().await {
+        front.tasks().hold(comer);
     }
 }
 
@@ -90,6 +103,7 @@ impl Open {
             cohort: Cohort::begin(kind.clone(), held.connect.connecting()).await?,
             ears: Arc::default(),
             comer: None,
+            was_worth: front.env().clock.monotonic(),
         })
     }
 
@@ -97,23 +111,63 @@ impl Open {
     async fn step(&mut self, comers: &mut Comers, members: &Tally) -> Result<(), End> {
         self.front.admit().map_err(|_| End)?;
         self.cohort.take()?;
-        let come = self.comer.take().into_iter();
-        let come = come.chain(std::iter::from_fn(|| comers.try_recv().ok()));
-        come.take(MOVED_AT).for_each(|comer| self.admit(comer));
+        self.admit_all(comers).await;
         let has_heard = self.hear().await?;
         self.look();
-        let has_answered = self.answer().await?;
+        let batch = self.next(comers).await?;
+        let has_answered = batch.is_some();
+        if let Some(batch) = batch {
+            self.answer(batch).await?;
+        }
         self.let_go().await;
         members.set(self.cohort.len());
-        if self.cohort.is_empty() && comers.is_empty() || self.cohort.is_sparse() {
+        if comers.is_closed() || comers.is_empty() && !self.is_worth() {
             return Err(End);
-        }
-        if !comers.is_empty() {
-            tokio::task::yield_now().await;
-            return Ok(());
         }
         let expects = self.cohort.answered() >= GATHERED_FROM && (has_heard || has_answered);
         self.wait(comers, expects).await
+    }
+
+    /// Whether it has members enough, or had them lately.
+    fn is_worth(&mut self) -> bool {
+        let now = self.front.env().clock.monotonic();
+        if self.cohort.len() > SESSIONS_FEW || self.front.config().streams_together_from == 1 {
+            self.was_worth = now;
+        }
+        !self.cohort.is_empty()
+            && !self.cohort.is_sparse()
+            && now < self.was_worth + SESSIONS_FEW_TIME
+    }
+
+    /// Those who are to be answered next. Where the log takes long over that, all others go on by themselves: nobody reads their
+    /// connections meanwhile.
+    async fn next(&mut self, comers: &mut Comers) -> Result<Option<Batch>, Apart> {
+        let clock = &self.front.env().clock;
+        let now = clock.monotonic();
+        let may_not = |member: &mut Member| member.is_unusual(now);
+        tokio::select! {
+            biased;
+            next = self.cohort.next(may_not) => return next,
+            () = async { clock.sleep(STUCK_TIME).await } => {}
+        }
+        turn_away(comers, &self.front).await;
+        self.cohort.release_others();
+        self.let_go().await;
+        self.cohort.next(may_not).await
+    }
+
+    /// Takes care of all who have come.
+    async fn admit_all(&mut self, comers: &mut Comers) {
+        if let Some(comer) = self.comer.take() {
+            self.admit(comer);
+        }
+        for count in 1..=comers.len() {
+            let Ok(comer) = comers.try_recv() else { break };
+            self.admit(comer);
+            if count % MOVED_AT == 0 {
+                tokio::task::yield_now().await;
+            }
+        }
     }
 
     /// Waits for more to do. While it `expects` many requests, these are left to gather for a moment.

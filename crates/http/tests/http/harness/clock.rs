@@ -1,6 +1,6 @@
 //! A clock that a test can set forward.
 
-use std::time::Duration;
+use std::{sync::OnceLock, time::Duration};
 
 use halley_env::{BoxFuture, Clock, SystemClock};
 use tokio::sync::watch;
@@ -10,6 +10,7 @@ use tokio::sync::watch;
 pub(crate) struct Leaping {
     machine: SystemClock,
     added: watch::Sender<Duration>,
+    stopped: OnceLock<Duration>,
 }
 
 impl Leaping {
@@ -17,7 +18,13 @@ impl Leaping {
         Self {
             machine: SystemClock::new(),
             added: watch::Sender::new(Duration::ZERO),
+            stopped: OnceLock::new(),
         }
+    }
+
+    /// From now on it only leaps, so that nothing falls due because the machine is slow. Sleeping ends as before.
+    pub(crate) fn stop(&self) {
+        self.stopped.get_or_init(|| self.machine.monotonic());
     }
 
     /// So much time has passed at once.
@@ -28,7 +35,8 @@ impl Leaping {
 
 impl Clock for Leaping {
     fn monotonic(&self) -> Duration {
-        self.machine.monotonic() + *self.added.borrow()
+        let stopped = self.stopped.get().copied();
+        stopped.unwrap_or_else(|| self.machine.monotonic()) + *self.added.borrow()
     }
 
     fn wall_ms(&self) -> u64 {

@@ -100,6 +100,11 @@ impl Node {
             publish_time,
             ..HttpConfig::default()
         };
+        Self::led_with(config, is_led)
+    }
+
+    /// The same with settings of its own.
+    pub(crate) fn led_with(config: HttpConfig, is_led: watch::Receiver<bool>) -> Self {
         let env = Env::system();
         let memory = MemoryConfig {
             cluster: ClusterId::new(0xabc),

@@ -60,7 +60,7 @@ impl Serving {
             }
         }
         let mut connecting = node.take_up(asked).await?;
-        let Some((kind, _)) = connecting.kind().await else {
+        let Some((kind, _)) = connecting.kind(None).await else {
             return connecting.answer().await;
         };
         let known = self.cohorts.lock().unwrap().get(&kind).cloned();
@@ -106,12 +106,13 @@ impl Serving {
 }
 
 async fn serve(mut cohort: Cohort<Member>, mut come: mpsc::UnboundedReceiver<Comes>) {
-    let mut comes = come.recv().await;
-    while step(&mut cohort, comes.take()).await.is_ok() && !cohort.is_empty() {
+    let mut comes = Vec::new();
+    come.recv_many(&mut comes, usize::MAX).await;
+    while step(&mut cohort, &mut comes).await.is_ok() && !cohort.is_empty() {
         let_go(&mut cohort);
         tokio::select! {
             biased;
-            Some(next) = come.recv() => comes = Some(next),
+            1.. = come.recv_many(&mut comes, usize::MAX) => {}
             () = cohort.ready() => {}
             // In place of wakers, and of sockets that are closed.
             () = tokio::time::sleep(Duration::from_millis(20)) => {}
@@ -119,25 +120,25 @@ async fn serve(mut cohort: Cohort<Member>, mut come: mpsc::UnboundedReceiver<Com
     }
     cohort.numbers().for_each(|number| cohort.release(number));
     let_go(&mut cohort);
-    while let Ok(comes) = come.try_recv() {
+    for comes in comes
+        .into_iter()
+        .chain(std::iter::from_fn(|| come.try_recv().ok()))
+    {
         if let Comes::Joins(connecting, member) = comes {
             member.tell(Came::Left(connecting));
         }
     }
 }
 
-async fn step(cohort: &mut Cohort<Member>, comes: Option<Comes>) -> Result<(), Apart> {
-    let taken = cohort.take();
+fn take_up(cohort: &mut Cohort<Member>, comes: Comes) {
     match comes {
-        Some(Comes::Joins(mut connecting, member)) => {
-            match taken.ok().and_then(|()| cohort.fit(&mut connecting)) {
-                Some(fit) => {
-                    cohort.admit((*connecting, fit), member, |_| Waker::noop().clone());
-                }
-                None => member.tell(Came::Left(connecting)),
+        Comes::Joins(mut connecting, member) => match cohort.fit(&mut connecting) {
+            Some(fit) => {
+                cohort.admit((*connecting, fit), member, |_| Waker::noop().clone());
             }
-        }
-        Some(Comes::Asks(number, asked, waits)) => {
+            None => member.tell(Came::Left(connecting)),
+        },
+        Comes::Asks(number, asked, waits) => {
             let is_member = cohort
                 .with(number)
                 .is_some_and(|one| one.id == asked.name.id);
@@ -147,9 +148,12 @@ async fn step(cohort: &mut Cohort<Member>, comes: Option<Comes>) -> Result<(), A
                 cohort.release(number);
             }
         }
-        None => {}
     }
-    taken?;
+}
+
+async fn step(cohort: &mut Cohort<Member>, comes: &mut Vec<Comes>) -> Result<(), Apart> {
+    cohort.take()?;
+    comes.drain(..).for_each(|comes| take_up(cohort, comes));
     for number in cohort.numbers() {
         cohort.look_at(number);
         let waits = cohort.with(number).and_then(|one| one.waits.as_ref());
@@ -177,7 +181,10 @@ async fn step(cohort: &mut Cohort<Member>, comes: Option<Comes>) -> Result<(), A
 }
 
 fn let_go(cohort: &mut Cohort<Member>) {
-    for Left { connecting, with } in cohort.left() {
+    for Left {
+        connecting, with, ..
+    } in cohort.left()
+    {
         if let Some(connecting) = connecting {
             with.tell(Came::Left(Box::new(connecting)));
         }

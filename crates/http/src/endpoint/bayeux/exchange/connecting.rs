@@ -76,10 +76,6 @@ impl Exchange {
             Ok(connect) => connect,
             Err(wrong) => return listed(&self.front, &message, Err(wrong), came).map(Err),
         };
-        let longest = self.front.config().bayeux.timeout + RENEWAL_TIME;
-        if matches!(self.way, Way::Requests(_)) && connect.waits.right.lasts(came.1, longest) {
-            connect.waits.same = Same::of(&message);
-        }
         connect.id = message.id.take();
         let clocks = message.clocks.take();
         connect.clocks = clocks.map(|asked| Box::new(Clocks { asked, came }));
@@ -112,7 +108,7 @@ impl Exchange {
         let bayeux::Asked::Connect { timeout_ms, ack } = &message.asked else {
             return Err(Wrong::Channel);
         };
-        let (who, name, interests) = self.session_of(message).await?;
+        let (who, name, reads) = self.session_of(message).await?;
         let wait = match is_alone {
             true => timeout_ms.map_or(Duration::MAX, Duration::from_millis),
             false => Duration::ZERO,
@@ -130,25 +126,30 @@ impl Exchange {
         };
         // Also of a session that reads nothing yet, a token ends.
         let access = self.front.access();
-        let lease = match access.is_open() {
-            true => None,
-            false => Box::pin(access.subscribe(&who.caller, &interests)).await?,
+        let lease = match &reads {
+            Some((interests, _)) => Box::pin(access.subscribe(&who.caller, interests)).await?,
+            None => None,
         };
         if let Some(lease) = &lease {
             let now = self.front.env().clock.monotonic();
             asked.wait = in_time(asked.wait, lease.due().saturating_sub(now));
         }
-        let right = match lease {
+        let mut right = match lease {
             Some(lease) => Right::leased(&self.front, (self.shown(message)?, name), lease),
             None => Right::default(),
         };
+        let now = self.front.env().clock.monotonic();
+        let is_usual = matches!(self.way, Way::Requests(_))
+            && right.lasts(now, config.bayeux.timeout + RENEWAL_TIME);
+        let judged = reads.map(|(_, revision)| revision);
+        let same = is_usual.then(|| Same::of(message, judged)).flatten();
         let held = self.hold(&mut asked);
         let counted = self.front.meters().bayeux.open();
         Ok(Connect {
             waits: Box::new(Waits {
                 connecting: self.front.sessions().take_up(asked).await?,
                 right,
-                same: None,
+                same,
                 counted,
             }),
             id: None,

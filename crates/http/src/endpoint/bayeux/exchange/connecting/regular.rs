@@ -8,8 +8,8 @@ use std::{
     time::Duration,
 };
 
-use halley_session::Connecting;
-use halley_shard::SessionId;
+use halley_session::{Connecting, Kind};
+use halley_shard::{Revision, SessionId};
 use halley_wire::bayeux::{Asked, Message, RawValue, Reconnect, Usual, UsualAnswer};
 
 use super::{Connect, Waits, right::Right};
@@ -27,8 +27,10 @@ const NAME_BYTES: usize = 40;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Same {
     client: [u8; NAME_BYTES],
-    /// A hash: another token that had the same would count for nothing.
+    /// A hash. Another token with the same would be passed over, and the session go on with the right that it has.
     token: Option<u64>,
+    /// The session was as of this revision when its right was found.
+    judged: Option<Revision>,
     /// Somebody has asked whether it may be served with others.
     is_offered: bool,
 }
@@ -48,7 +50,7 @@ pub(crate) struct Counted(Option<Box<browsers::Held>>);
 
 impl Same {
     /// Of a request that is as [`Usual`] has it.
-    pub(super) fn of(message: &Message) -> Option<Box<Self>> {
+    pub(super) fn of(message: &Message, judged: Option<Revision>) -> Option<Box<Self>> {
         let waits = matches!(
             message.asked,
             Asked::Connect {
@@ -59,6 +61,7 @@ impl Same {
         let same = Self {
             client: message.client.as_deref()?.as_bytes().try_into().ok()?,
             token: message.token.as_deref().map(hash),
+            judged,
             is_offered: false,
         };
         (waits && message.clocks.is_none()).then(|| Box::new(same))
@@ -72,10 +75,16 @@ fn hash(token: &str) -> u64 {
 }
 
 impl Connect {
-    /// Whether it is a usual request that nobody has waited for yet; once.
+    /// Whether it is a usual request that nobody has waited for, nor asked this of.
     pub(crate) fn offer(&mut self) -> bool {
         let same = self.waits.same.as_mut();
         same.is_some_and(|same| !std::mem::replace(&mut same.is_offered, true))
+    }
+
+    /// See [`Connecting::kind`].
+    pub(crate) async fn kind(&mut self) -> Option<(Kind, usize)> {
+        let judged = self.waits.same.as_ref()?.judged;
+        self.waits.connecting.kind(judged).await
     }
 
     /// As its session sees it.
@@ -101,8 +110,12 @@ impl Connect {
         Some((connecting, regular))
     }
 
-    /// Puts one together again that waits.
-    pub(crate) fn of_regular(connecting: Connecting, regular: Regular) -> Self {
+    /// Puts one together again that waits, and is offered once more if it `may_return`.
+    pub(crate) fn of_regular(connecting: Connecting, regular: Regular, may_return: bool) -> Self {
+        let same = Same {
+            is_offered: false,
+            ..regular.same
+        };
         Self {
             id: RawValue::from_string(connecting.asked().request.clone()).ok(),
             clocks: None,
@@ -110,7 +123,7 @@ impl Connect {
             waits: Box::new(Waits {
                 connecting,
                 right: regular.right,
-                same: None,
+                same: may_return.then(|| Box::new(same)),
                 counted: regular.counted.expect("who waits is counted"),
             }),
         }
