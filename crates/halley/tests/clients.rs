@@ -333,6 +333,12 @@ async fn cometd_and_faye_do_not_notice_when_their_node_dies() {
 }
 
 #[tokio::test]
+async fn nor_do_those_that_are_served_in_cohorts() {
+    let arguments = [&script("bayeux.mjs"), "only=long polls", "together=1"];
+    over_a_cluster("cometd and faye in cohorts", &["node"], &arguments).await;
+}
+
+#[tokio::test]
 async fn any_node_goes_on_with_a_session_of_bayeux() {
     let arguments = ["--test", &script("sessions.test.mjs")];
     over_a_cluster("sessions of Bayeux", &["node"], &arguments).await;

@@ -188,7 +188,7 @@ impl Changes {
         let taken: Vec<_> = waiting.drain(..count).collect();
         if waiting.is_empty() {
             // After a rush.
-            waiting.shrink_to(2 * count);
+            waiting.shrink_to_fit();
         }
         *pushed -= taken.iter().filter(|one| one.room.is_none()).count();
         taken

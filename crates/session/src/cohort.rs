@@ -10,6 +10,7 @@ mod asking;
 mod joining;
 mod noting;
 mod recent;
+mod slots;
 mod watching;
 
 use std::{ops::Range, sync::Arc, time::Duration};
@@ -31,6 +32,7 @@ pub use answering::Batch;
 pub use joining::{Fit, Kind};
 use noting::Noting;
 use recent::Recent;
+use slots::Slots;
 
 /// See the module. Each member has a `T` with it, by which it is answered, and a number for as long as it is one.
 #[derive(Debug)]
@@ -39,7 +41,7 @@ pub struct Cohort<T> {
     kept: Arc<Kept>,
     kind: Kind,
     recent: Recent,
-    members: Vec<Option<Member<T>>>,
+    members: Slots<Member<T>>,
     /// Of each member what is looked at for all of them.
     turns: Vec<Turn>,
     /// Numbers that nobody has.
@@ -133,7 +135,7 @@ impl<T> Cohort<T> {
     /// How many members it has.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.members.len() - self.free.len()
+        self.turns.len() - self.free.len()
     }
 
     /// Whether it has none.
@@ -145,7 +147,7 @@ impl<T> Cohort<T> {
     /// Whether most of its memory is that of members who have left.
     #[must_use]
     pub fn is_sparse(&self) -> bool {
-        let places = self.members.len();
+        let places = self.turns.len();
         places > COHORT_PLACES_KEPT && self.len() < places / COHORT_PLACES_USED
     }
 
@@ -157,12 +159,12 @@ impl<T> Cohort<T> {
 
     /// What a member has with it.
     pub fn with(&mut self, member: usize) -> Option<&mut T> {
-        Some(&mut self.members.get_mut(member)?.as_mut()?.with)
+        Some(&mut self.members.get(member)?.with)
     }
 
     /// Has a member go on by itself.
     pub fn release(&mut self, number: usize) {
-        let Some(member) = self.members.get_mut(number).and_then(Option::take) else {
+        let Some(member) = self.members.take(number) else {
             return;
         };
         let state = std::mem::replace(&mut self.turns[number].state, State::Nobody);
@@ -200,7 +202,7 @@ impl<T> Cohort<T> {
     /// The numbers that members may have.
     #[must_use]
     pub fn numbers(&self) -> Range<usize> {
-        0..self.members.len()
+        0..self.turns.len()
     }
 
     /// Those who have left since this was asked last.

@@ -1,7 +1,8 @@
 // CometD's and Faye's clients, as they come from npm, behind a balancer that gives each connection to the next node, while nodes
 // are killed. What is published through a node's own interface must come to each of them.
 //
-// usage: node bayeux.mjs [clients=3] [seconds=12] [only=NAME]
+// usage: node bayeux.mjs [clients=3] [seconds=12] [only=NAME] [together=1]
+//   together: sessions are served in cohorts however few they are, and all must have been in one
 //   HALLEY_BINARY, HALLEY_BASE_PORT: a cluster of its own; HALLEY_TEST_CLIENTS: a folder with node_modules
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -15,7 +16,7 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 import { cluster, until } from "./cluster.mjs";
 
 const given = Object.fromEntries(process.argv.slice(2).map((pair) => pair.split("=")));
-const { clients: count = 3, seconds = 12, only = "" } = given;
+const { clients: count = 3, seconds = 12, only = "", together } = given;
 const clients = `${process.env.HALLEY_TEST_CLIENTS}/`;
 const load = (name, file) => import(pathToFileURL(join(clients, "node_modules", name, file)));
 const { adapt } = await load("cometd-nodejs-client", "cometd-nodejs-client.js");
@@ -130,7 +131,7 @@ const KINDS = {
 };
 if (!existsSync(java.folder)) console.log("SKIPPED CometD's clients in Java: their packages are not installed");
 
-const nodes = await cluster();
+const nodes = await cluster(3, together ? { HALLEY_STREAMS_TOGETHER_FROM: together } : {});
 await nodes.whole();
 const { url, close } = await balancer(nodes.nodes);
 const channel = `/bayeux-test/${process.pid}`;
@@ -150,8 +151,8 @@ for (const [name, [open, transport, exactly]] of Object.entries(KINDS)) {
 for (const client of all) client.connection = await client.opening;
 
 let published = 0;
-const publish = async () => {
-  for (const end = Date.now() + seconds * 1000; Date.now() < end; published += 1) {
+const publish = async (time) => {
+  for (const end = Date.now() + time * 1000; Date.now() < end; published += 1) {
     const body = JSON.stringify({ n: published });
     const headers = { "Content-Type": "application/json", "Idempotency-Key": `${published}` };
     const stored = await until(async () => {
@@ -169,7 +170,15 @@ const kill = async () => {
     await nodes.whole();
   }
 };
-await Promise.all([publish(), kill()]);
+if (together) {
+  let members;
+  await until(async () => {
+    await publish(0.1);
+    members = (await nodes.sums("halley_sessions_together"))[""];
+    return members >= all.length;
+  }, () => `all ${all.length} are in cohorts, not ${members}`);
+}
+await Promise.all([publish(seconds), kill()]);
 const expected = Array.from({ length: published }, (_, n) => n);
 for (const client of all) {
   const missing = () => expected.filter((n) => !client.got.includes(n));

@@ -17,15 +17,15 @@ export async function until(condition, what) {
   return assert.fail(`not within ${PATIENCE} ms: ${what()}`);
 }
 
-/** The cluster; undefined when the environment names none. */
-export async function cluster(nodes = 3) {
+/** The cluster, with these variables of settings; undefined when the environment names none. */
+export async function cluster(nodes = 3, settings = {}) {
   const { HALLEY_NODES, HALLEY_BINARY, HALLEY_BASE_PORT = "21200" } = process.env;
   if (HALLEY_NODES) return { urls: HALLEY_NODES.split(","), stop() {} };
   if (!HALLEY_BINARY) return undefined;
   const given = ["dev", "--nodes", String(nodes), "--base-port", HALLEY_BASE_PORT, "--output", "json", "--restart-after-ms", "500"];
   // The names of the tests' own variables are no settings, which the program refuses.
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("HALLEY_")));
-  const dev = spawn(HALLEY_BINARY, given, { env, stdio: ["ignore", "pipe", "inherit"] });
+  const dev = spawn(HALLEY_BINARY, given, { env: { ...env, ...settings }, stdio: ["ignore", "pipe", "inherit"] });
   const ended = once(dev, "exit").then(([code]) => assert.fail(`${HALLEY_BINARY} ended with ${code}`));
   ended.catch(() => {});
   const [line] = await Promise.race([once(createInterface(dev.stdout), "line"), ended]);
@@ -77,13 +77,13 @@ class Dev {
     return this.sums("halley_connections", "transport");
   }
 
-  /** A metric of all nodes together, by its one label. */
+  /** A metric of all nodes together, by its one label; under "" where it has none. */
   async sums(metric, label) {
-    const pattern = new RegExp(`^${metric}\\{${label}="(\\w+)"\\} (\\d+)`, "gm");
+    const pattern = new RegExp(`^${metric}(?:\\{${label}="(\\w+)"\\})? (\\d+)`, "gm");
     const sums = {};
     for (const { ops } of this.nodes) {
       const text = await (await fetch(`http://${ops}/metrics`)).text();
-      for (const [, name, count] of text.matchAll(pattern)) {
+      for (const [, name = "", count] of text.matchAll(pattern)) {
         sums[name] = (sums[name] || 0) + Number(count);
       }
     }

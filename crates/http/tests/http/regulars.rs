@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::join_all;
 use halley_env::Env;
 use halley_http::HttpConfig;
 use halley_log::quotas::QuotaConfig;
@@ -145,8 +146,8 @@ async fn many_become_a_cohort_and_each_gets_everything_once_at_its_own_pace() {
     const LAST: u64 = 200;
     let node = Node::with(HttpConfig::default(), 2, Settings::default()).await;
     let mut readers = Vec::new();
-    for number in 0..160_u64 {
-        let mut one = Regular::new(&node, number % 2 == 0).await;
+    let all = join_all((0..160).map(|number| Regular::new(&node, number % 2 == 0))).await;
+    for (number, mut one) in (0_u64..).zip(all) {
         readers.push(tokio::spawn(async move {
             let mut all = Vec::new();
             while all.last() != Some(&json!(LAST)) {
@@ -257,6 +258,7 @@ async fn a_member_is_answered_when_its_session_changes_or_its_node_goes() {
         one.wait().await;
         beside(&one.client, json!({"channel": "/meta/disconnect"})).await;
         assert_eq!(one.told().await.1["advice"]["reconnect"], "none");
+        drop(one);
 
         until_together(&node, 0).await;
         let mut one = Regular::new(&node, confirms).await;

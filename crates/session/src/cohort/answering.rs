@@ -151,7 +151,7 @@ impl<T> Cohort<T> {
     /// A member of `batch` is answered now: its request, how many of the batch's events it has already, and what it has with
     /// it. Nothing where it has left instead.
     pub fn give(&mut self, batch: &Batch, number: usize) -> Option<(&Asked, usize, &mut T)> {
-        let member = self.members.get_mut(number)?.as_mut()?;
+        let member = self.members.get(number)?;
         let connecting = &mut member.connecting;
         // What the log has noted is given in any case.
         if self.kind.acks && connecting.seated.seat.has_any() {

@@ -41,7 +41,7 @@ impl<T> Cohort<T> {
         let turn = self.turns.get(number);
         let is_next = turn
             .is_some_and(|turn| turn.state == State::Answered && turn.lacks >= self.recent.first());
-        let Some(member) = self.members.get_mut(number).and_then(Option::as_mut) else {
+        let Some(member) = self.members.get(number) else {
             return false;
         };
         let acks = self.kind.acks;

@@ -7,7 +7,7 @@ use std::{sync::Arc, task::Waker, time::Duration};
 use halley_hub::Sharer;
 use halley_shard::{Budget, ClientAddress, Interest, Revision, ShardId, limits::REQUEST_BYTES_MAX};
 
-use super::{Cohort, Duty, Member, State, Turn, recent::Recent};
+use super::{Cohort, Duty, Member, State, Turn, recent::Recent, slots::Slots};
 use crate::{
     Connecting, Habits, connect::Begin, limits::AGAIN, numbers::Shown, reading::Wants,
     sessions::Record,
@@ -133,7 +133,7 @@ impl<T> Cohort<T> {
             kept,
             kind,
             recent,
-            members: Vec::new(),
+            members: Slots::new(),
             turns: Vec::new(),
             free: Vec::new(),
             unplaced: Vec::new(),
@@ -213,12 +213,13 @@ impl<T> Cohort<T> {
     }
 
     fn add_place(&mut self) -> usize {
-        self.members.push(None);
+        let number = self.turns.len();
+        self.members.reach(number);
         self.turns.push(Turn {
             state: State::Nobody,
             lacks: 0,
             due: Duration::MAX,
         });
-        self.members.len() - 1
+        number
     }
 }

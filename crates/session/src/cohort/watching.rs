@@ -21,7 +21,7 @@ impl<T> Cohort<T> {
 
     /// Lets a member leave if its session has changed, or another request has taken its place.
     pub fn look_at(&mut self, number: usize) {
-        let member = self.members.get(number).and_then(Option::as_ref);
+        let member = self.members.get(number);
         if member.is_some_and(|member| member.connecting.seated.seat.has_any()) {
             self.release(number);
         }
