@@ -334,7 +334,7 @@ async fn cometd_and_faye_do_not_notice_when_their_node_dies() {
 
 #[tokio::test]
 async fn nor_do_those_that_are_served_in_cohorts() {
-    let arguments = [&script("bayeux.mjs"), "only=long polls", "together=1"];
+    let arguments = [&script("bayeux.mjs"), "together=1"];
     over_a_cluster("cometd and faye in cohorts", &["node"], &arguments).await;
 }
 

@@ -7,8 +7,6 @@ pub(crate) mod once;
 pub(crate) mod streamed;
 pub(crate) mod websocket;
 
-use std::sync::Arc;
-
 use alone::Place;
 use bytes::Bytes;
 use halley_env::BoxFuture;
@@ -18,8 +16,6 @@ use tokio_tungstenite::{
     WebSocketStream,
     tungstenite::protocol::{Role, WebSocketConfig},
 };
-
-use crate::{front::Front, linger::linger};
 
 /// A WebSocket that was agreed upon, by what is spoken on it.
 pub(crate) enum Opened {
@@ -36,18 +32,10 @@ impl Opened {
         line: Line,
         read: Bytes,
         place: Place,
-        front: Arc<Front>,
     ) -> BoxFuture<'static, ()> {
         match self {
             Self::Plain(opened) => Box::pin(opened.serve_whole(line, read, place)),
-            Self::Bayeux(opened) => {
-                let serving = Box::pin(opened.serve(line, read));
-                Box::pin(async move {
-                    let line = serving.await;
-                    Box::pin(linger(line, &front)).await;
-                    drop(place);
-                })
-            }
+            Self::Bayeux(opened) => opened.serve_whole(line, read, place),
         }
     }
 

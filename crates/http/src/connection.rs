@@ -105,7 +105,7 @@ pub(crate) fn go_on(line: Line, client: Client, place: Place) -> BoxFuture<'stat
             }
             Some((line, Left::Socket(of, opened, read))) => {
                 let tasks = of.front.tasks().clone();
-                tasks.run(opened.serve_whole(line, read, place, of.front));
+                tasks.run(opened.serve_whole(line, read, place));
             }
             Some((line, Left::Held(of, waiting))) => {
                 let tasks = of.front.tasks().clone();

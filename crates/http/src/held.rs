@@ -5,8 +5,8 @@
 //! browsers write them and of the same kind; any other goes back, byte for byte.
 
 mod asked;
-mod cohort;
 mod connects;
+mod joining;
 mod words;
 
 use std::{sync::Arc, task::Poll, time::Duration};
@@ -22,7 +22,7 @@ use hyper::{
 };
 
 pub(crate) use asked::{Questions, Repeated};
-pub(crate) use cohort::SessionCohorts;
+pub(crate) use joining::Polls;
 
 use crate::{
     answer::Answer,

@@ -31,6 +31,7 @@ mod route;
 mod script;
 mod server;
 mod service;
+mod session_cohort;
 mod socket;
 mod sockets;
 mod taking;

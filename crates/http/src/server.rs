@@ -12,8 +12,8 @@ use tokio::{net::TcpListener, task::JoinSet};
 use crate::{
     HttpConfig, connection,
     front::Front,
-    held::SessionCohorts,
     limits,
+    session_cohort::SessionCohorts,
     tasks::{self, Handed},
 };
 

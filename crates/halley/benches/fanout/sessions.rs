@@ -15,8 +15,6 @@ use crate::{
 
 /// Users of the experiment of 2007, who get a message a second.
 const USERS: u32 = 1_000;
-/// Those who come besides, for what one takes in memory.
-const MORE: u32 = 5_000;
 /// How long a Java program is given to compile what it does often.
 const WARM: Duration = Duration::from_secs(40);
 
@@ -96,8 +94,10 @@ fn clients(options: &Options, clients: &str, sides: &[Side]) -> io::Result<()> {
             Ok::<_, io::Error>((crowd, side.process.settled_memory()?.proportional))
         };
         let (crowd, before) = gather("many", USERS)?;
-        let (_more, after) = gather("more", MORE)?;
-        bytes.push(vec![after.saturating_sub(before) as f64 / f64::from(MORE)]);
+        let (_more, after) = gather("more", options.readers)?;
+        bytes.push(vec![
+            after.saturating_sub(before) as f64 / f64::from(options.readers),
+        ]);
         sittings.push(Sitting {
             servers: vec![side.process],
             crowds: vec![crowd],
@@ -105,7 +105,7 @@ fn clients(options: &Options, clients: &str, sides: &[Side]) -> io::Result<()> {
     }
     let what = format!("{} {clients}", thousands(USERS));
     table::row(
-        &format!("memory each, {} more", thousands(MORE)),
+        &format!("memory each, {} more", thousands(options.readers)),
         " B",
         &bytes,
     );

@@ -4,7 +4,7 @@
 //! that it waits for keeps it from answering a ping.
 
 mod alone;
-mod frames;
+pub(crate) mod frames;
 mod opening;
 mod publishing;
 mod readings;

@@ -20,6 +20,7 @@ mod next;
 mod origins;
 mod quotas;
 mod refusals;
+mod regular_sockets;
 mod regulars;
 mod tls;
 mod together;

@@ -98,7 +98,7 @@ pub(crate) async fn until_together(node: &Node, count: usize) {
     assert!(are.is_ok(), "{} are", node.server.sessions_together());
 }
 
-fn from(streams_together_from: usize) -> HttpConfig {
+pub(crate) fn from(streams_together_from: usize) -> HttpConfig {
     HttpConfig {
         streams_together_from,
         ..HttpConfig::default()
@@ -106,7 +106,7 @@ fn from(streams_together_from: usize) -> HttpConfig {
 }
 
 /// A node and its clock. Sessions cannot begin once that is stopped.
-async fn leaping(config: HttpConfig) -> (Node, Arc<Leaping>) {
+pub(crate) async fn leaping(config: HttpConfig) -> (Node, Arc<Leaping>) {
     let clock = Arc::new(Leaping::new());
     let env = Env {
         clock: clock.clone(),

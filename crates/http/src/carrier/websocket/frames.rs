@@ -19,24 +19,29 @@ use tokio_tungstenite::tungstenite::protocol::frame::{
 const HEAD_MAX: usize = 14;
 
 /// Appends a message to the client as one frame.
-pub(super) fn text(message: &[u8], frames: &mut Vec<u8>) {
+pub(crate) fn text(message: &[u8], frames: &mut Vec<u8>) {
+    text_of(&[message], frames);
+}
+
+/// The same of one in parts.
+pub(crate) fn text_of(parts: &[&[u8]], frames: &mut Vec<u8>) {
     let head = FrameHeader {
         opcode: OpCode::Data(Data::Text),
         ..FrameHeader::default()
     };
-    let length = message.len() as u64;
+    let length = parts.iter().map(|part| part.len() as u64).sum();
     head.format(length, frames).expect("memory takes it");
-    frames.extend_from_slice(message);
+    parts.iter().for_each(|part| frames.extend_from_slice(part));
 }
 
 /// Appends a ping.
-pub(super) fn ping(frames: &mut Vec<u8>) {
+pub(crate) fn ping(frames: &mut Vec<u8>) {
     let ping = Frame::ping(Vec::new());
     ping.format(frames).expect("memory takes it");
 }
 
 /// Whether all of `said` by a client are answers to pings.
-pub(super) fn are_pongs(mut said: &[u8]) -> bool {
+pub(crate) fn are_pongs(mut said: &[u8]) -> bool {
     while !said.is_empty() {
         let mut head = Cursor::new(said);
         let Ok(Some((frame, length))) = FrameHeader::parse(&mut head) else {
@@ -54,6 +59,25 @@ pub(super) fn are_pongs(mut said: &[u8]) -> bool {
         }
     }
     true
+}
+
+/// The message of text that is all of `said` by a client, if that is one frame; it is unmasked into `room`.
+pub(crate) fn message<'a>(said: &[u8], room: &'a mut Vec<u8>) -> Option<&'a [u8]> {
+    let mut head = Cursor::new(said);
+    let (frame, length) = FrameHeader::parse(&mut head).ok()??;
+    let masked = said.get(usize::try_from(head.position()).ok()?..)?;
+    let is_whole = frame.opcode == OpCode::Data(Data::Text)
+        && frame.is_final
+        && !(frame.rsv1 || frame.rsv2 || frame.rsv3)
+        && masked.len() as u64 == length;
+    let mask = frame.mask.filter(|_| is_whole)?;
+    room.clear();
+    room.extend(
+        (0..)
+            .zip(masked)
+            .map(|(at, byte)| byte ^ mask[at % mask.len()]),
+    );
+    Some(room)
 }
 
 /// Where among a client's frames its bytes have come to.
@@ -106,7 +130,7 @@ impl Place {
 
 /// A stream that knows whether a message of its client is under way, and ends what others have begun to write.
 #[derive(Debug)]
-pub(super) struct Watched<S> {
+pub(crate) struct Watched<S> {
     stream: S,
     place: Place,
     first: Bytes,
@@ -114,7 +138,7 @@ pub(super) struct Watched<S> {
 
 impl<S> Watched<S> {
     /// One of which `read` was read already.
-    pub(super) fn new(stream: S, read: &[u8]) -> Self {
+    pub(crate) fn new(stream: S, read: &[u8]) -> Self {
         let mut place = Place::default();
         place.read(read);
         Self {
@@ -125,16 +149,16 @@ impl<S> Watched<S> {
     }
 
     /// Writes this before anything else.
-    pub(super) fn write_first(&mut self, first: Bytes) {
+    pub(crate) fn write_first(&mut self, first: Bytes) {
         self.first = first;
     }
 
     /// Whether all that was read of it are whole messages.
-    pub(super) fn is_between(&self) -> bool {
+    pub(crate) fn is_between(&self) -> bool {
         self.place.is_between()
     }
 
-    pub(super) fn into_inner(self) -> S {
+    pub(crate) fn into_inner(self) -> S {
         self.stream
     }
 }
@@ -261,6 +285,28 @@ mod tests {
         assert!(!are_pongs(&pong[..1]));
         let ping = frame(OpCode::Control(Control::Ping), true, 0);
         assert!(!are_pongs(&[pong, ping].concat()));
+    }
+
+    #[test]
+    fn only_a_whole_text_by_itself_is_a_message() {
+        let text = OpCode::Data(Data::Text);
+        let read = |said: &[u8]| message(said, &mut Vec::new()).map(<[u8]>::to_vec);
+        let whole = frame(text, true, 5);
+        assert_eq!(read(&whole), Some(vec![6, 5, 4, 3, 6]));
+        assert_eq!(
+            read(&frame(text, true, 200)).map(|text| text.len()),
+            Some(200)
+        );
+        for other in [
+            whole[..whole.len() - 1].to_vec(),
+            whole.repeat(2),
+            frame(text, false, 5),
+            frame(OpCode::Data(Data::Binary), true, 5),
+            b"\x81\x02{}".to_vec(),
+            [&[0xc1], &whole[1..]].concat(),
+        ] {
+            assert_eq!(read(&other), None, "{other:?}");
+        }
     }
 
     #[test]

@@ -5,10 +5,9 @@
 mod regular;
 mod right;
 
-use std::{future::poll_fn, pin::pin, sync::Arc, task::ready, time::Duration};
+use std::{future::poll_fn, pin::pin, task::ready, time::Duration};
 
 use bytes::Bytes;
-use halley_env::BoxFuture;
 use halley_hub::{Delivery, Told as Given};
 use halley_session::{Answered, Asked, Connecting};
 use halley_shard::Retained as _;
@@ -82,27 +81,6 @@ impl Exchange {
         Ok(Ok(connect))
     }
 
-    /// The answer to a request that came alone, as a list, or what [`Exchange::answer_all`] says.
-    pub(crate) fn answer_connect(
-        self,
-        message: Message,
-    ) -> BoxFuture<'static, Result<Vec<u8>, Rejection>> {
-        let front = Arc::clone(&self.front);
-        // What is needed until then is given back before it waits.
-        let taking = Box::pin(async move {
-            let taken = self.take_up(message).await;
-            taken.map(|taken| taken.map(Box::new))
-        });
-        Box::pin(async move {
-            let mut connect = match taking.await? {
-                Ok(connect) => connect,
-                Err(refused) => return Ok(refused),
-            };
-            let answered = connect.wait().await;
-            connect.list(&front, answered)
-        })
-    }
-
     /// Takes up a request, if it may be answered.
     pub(super) async fn begin(&self, message: &Message, is_alone: bool) -> Result<Connect, Wrong> {
         let bayeux::Asked::Connect { timeout_ms, ack } = &message.asked else {
@@ -139,8 +117,7 @@ impl Exchange {
             None => Right::default(),
         };
         let now = self.front.env().clock.monotonic();
-        let is_usual = matches!(self.way, Way::Requests(_))
-            && right.lasts(now, config.bayeux.timeout + RENEWAL_TIME);
+        let is_usual = right.lasts(now, config.bayeux.timeout + RENEWAL_TIME);
         let judged = reads.map(|(_, revision)| revision);
         let same = is_usual.then(|| Same::of(message, judged)).flatten();
         let held = self.hold(&mut asked);

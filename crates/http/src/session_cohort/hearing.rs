@@ -8,8 +8,11 @@ use std::io::{ErrorKind, Read as _};
 use halley_net::Spoke;
 use halley_wire::bayeux::Usual;
 
-use super::open::{End, Open};
-use crate::limits::{ALONE_REQUESTS, REQUEST_BYTES};
+use super::{
+    member::Way,
+    open::{End, Open},
+};
+use crate::{carrier::websocket::frames, limits::REQUEST_BYTES};
 
 impl Open {
     /// Looks at all who have said something, or gone; whether there were any.
@@ -29,7 +32,8 @@ impl Open {
     }
 
     fn hear_each(&mut self, spoke: &[Spoke]) {
-        let mut room = [0; REQUEST_BYTES];
+        let now = self.front.env().clock.monotonic();
+        let (mut room, mut unmasked) = ([0; REQUEST_BYTES], Vec::new());
         for Spoke { number, ends } in spoke.iter().copied() {
             let Some(member) = self.cohort.with(number) else {
                 continue;
@@ -41,34 +45,41 @@ impl Open {
             };
             // Of its end, and of what did not fit, nothing more would be told.
             let is_all = !heard.is_empty() && !ends && heard.len() < REQUEST_BYTES;
-            if is_all && self.take_up(number, heard).is_some() {
-                continue;
-            }
-            if let Some(member) = self.cohort.with(number) {
-                match heard {
-                    [] => member.has_gone(),
-                    heard => member.has_said(heard),
+            let next = match &mut member.way {
+                _ if !is_all => None,
+                Way::Polls(polls) => polls.next(heard),
+                Way::Socket(kept) => {
+                    kept.heard = now;
+                    if frames::are_pongs(heard) {
+                        continue;
+                    }
+                    frames::message(heard, &mut unmasked).map(|message| (message, None))
                 }
+            };
+            if self.take_up(number, next).is_none() {
+                if let Some(member) = self.cohort.with(number) {
+                    member.has_said(heard);
+                }
+                self.cohort.release(number);
             }
-            self.cohort.release(number);
         }
     }
 
-    /// Has a member wait for the request that was `heard`; nothing where it has to go on by itself.
-    fn take_up(&mut self, number: usize, heard: &[u8]) -> Option<()> {
+    /// Has a member wait for its `next` message, of this browser; nothing where it has to go on by itself.
+    fn take_up(&mut self, number: usize, next: Option<(&[u8], Option<String>)>) -> Option<()> {
         let front = &self.front;
         let member = self.cohort.with(number)?;
-        let next = member.repeated.next(heard);
-        let next = next.filter(|next| next.body.end == heard.len());
-        let body = next.as_ref().map(|next| &heard[next.body.clone()]);
+        let (body, browser) = next.unzip();
         let body = body.filter(|body| body.len() <= front.config().limits.body_bytes);
         let usual = body.and_then(Usual::read);
         let Some(usual) = usual.filter(|usual| member.regular.is_like(usual)) else {
             // Others may share its connection, as behind a proxy: coming and going would cost more than is saved.
-            member.client.alone = ALONE_REQUESTS;
+            if matches!(member.way, Way::Polls(_)) {
+                member.way.stay_alone();
+            }
             return None;
         };
-        let counted = member.regular.may_wait(front, next?.browser)?;
+        let counted = member.regular.may_wait(front, browser.flatten())?;
         self.cohort.ask(number, usual.id, usual.ack).then_some(())?;
         self.cohort.with(number)?.regular.wait(front, counted);
         Some(())

@@ -2,7 +2,7 @@
 //!
 //! Invariant: others have their turn after a slice of its work; when it ends, every member goes on by itself.
 
-use std::{io, sync::Arc, task::Waker, time::Duration};
+use std::{future::pending, io, sync::Arc, task::Waker, time::Duration};
 
 use halley_net::Gathering;
 use halley_session::{Apart, Batch, Cohort, Kind};
@@ -10,19 +10,18 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::{
     Tally,
-    member::{self, Member},
+    member::{self, Comer, Member, Way},
 };
 use crate::{
     carrier::cohort::Ears,
     front::Front,
-    held::{Held, Waiting},
     limits::{
-        ALONE_REQUESTS, GATHERED_FOR, GATHERED_FROM, LOOKED_AT, MOVED_AT, SESSIONS_FEW,
-        SESSIONS_FEW_TIME, STUCK_TIME,
+        GATHERED_FOR, GATHERED_FROM, LOOKED_AT, MOVED_AT, SESSIONS_FEW, SESSIONS_FEW_TIME,
+        STUCK_TIME,
     },
 };
 
-type Comers = UnboundedReceiver<Box<Held>>;
+type Comers = UnboundedReceiver<Box<Comer>>;
 
 /// A cohort with its connections.
 pub(super) struct Open {
@@ -32,11 +31,13 @@ pub(super) struct Open {
     /// Whose session has changed.
     ears: Arc<Ears>,
     /// Has come, and was not looked at yet.
-    comer: Option<Box<Held>>,
+    comer: Option<Box<Comer>>,
     /// Those of keys and revocations that its members' rights were held against.
     changes: u64,
     /// When it last had members enough to be worth its descriptors.
     was_worth: Duration,
+    /// When its WebSockets are looked at next, once it has had any.
+    pub(super) pings: Option<Duration>,
 }
 
 /// Why a cohort ends: its members go on by themselves.
@@ -55,28 +56,25 @@ impl From<io::Error> for End {
     }
 }
 
-/// Serves `first`, and those of its kind who come, until nobody is left.
-pub(super) async fn serve(
-    front: Arc<Front>,
-    kind: Kind,
-    mut first: Box<Held>,
-    mut comers: Comers,
-    members: Tally,
-) {
+/// Serves those of a kind who come, until nobody is left.
+pub(super) async fn serve(front: Arc<Front>, kind: Kind, mut comers: Comers, members: Tally) {
+    let Some(mut first) = comers.recv().await else {
+        return;
+    };
     let mut open = Open::begin(&front, &kind, &mut first).await;
     match &mut open {
         Some(open) => {
-            open.admit(first);
+            open.admit(*first);
             while open.step(&mut comers, &members).await.is_ok() {
                 tokio::task::consume_budget().await;
             }
         }
         None => {
-            first.client.alone = ALONE_REQUESTS;
-            front.tasks().hold(first);
+            first.way.stay_alone();
+            first.go_on();
         }
     }
-    turn_away(&mut comers, &front).await;
+    turn_away(&mut comers).await;
     front.session_cohorts().forget(&kind);
     if let Some(open) = open {
         open.scatter().await;
@@ -84,25 +82,23 @@ pub(super) async fn serve(
 }
 
 /// Nobody comes any more, and those who have go on by themselves.
-async fn turn_away(comers: &mut Comers, front: &Front) {
+async fn turn_away(comers: &mut Comers) {
     comers.close();
     while let Some(comer) = comers.recv().await {
-        front.tasks().hold(comer);
+        comer.go_on();
     }
 }
 
 impl Open {
-    async fn begin(front: &Arc<Front>, kind: &Kind, first: &mut Held) -> Option<Self> {
-        let Waiting::Connect(held) = &mut first.waiting else {
-            return None;
-        };
+    async fn begin(front: &Arc<Front>, kind: &Kind, first: &mut Comer) -> Option<Self> {
         Some(Self {
             front: Arc::clone(front),
             changes: front.access().changes(),
             gathering: Gathering::new(front.seats()).ok()?,
-            cohort: Cohort::begin(kind.clone(), held.connect.connecting()).await?,
+            cohort: Cohort::begin(kind.clone(), first.connect.connecting()).await?,
             ears: Arc::default(),
             comer: None,
+            pings: None,
             was_worth: front.env().clock.monotonic(),
         })
     }
@@ -114,6 +110,7 @@ impl Open {
         self.admit_all(comers).await;
         let has_heard = self.hear().await?;
         self.look();
+        self.ping().await;
         let batch = self.next(comers).await?;
         let has_answered = batch.is_some();
         if let Some(batch) = batch {
@@ -150,7 +147,7 @@ impl Open {
             next = self.cohort.next(may_not) => return next,
             () = async { clock.sleep(STUCK_TIME).await } => {}
         }
-        turn_away(comers, &self.front).await;
+        turn_away(comers).await;
         self.cohort.release_others();
         self.let_go().await;
         self.cohort.next(may_not).await
@@ -159,11 +156,11 @@ impl Open {
     /// Takes care of all who have come.
     async fn admit_all(&mut self, comers: &mut Comers) {
         if let Some(comer) = self.comer.take() {
-            self.admit(comer);
+            self.admit(*comer);
         }
         for count in 1..=comers.len() {
             let Ok(comer) = comers.try_recv() else { break };
-            self.admit(comer);
+            self.admit(*comer);
             if count % MOVED_AT == 0 {
                 tokio::task::yield_now().await;
             }
@@ -181,9 +178,17 @@ impl Open {
             front.env().clock.sleep(GATHERED_FOR).await;
             Ok(())
         };
+        let clock = &front.env().clock;
+        let pings = async {
+            match self.pings {
+                Some(due) => clock.sleep(due.saturating_sub(clock.monotonic())).await,
+                None => pending().await,
+            }
+        };
         tokio::select! {
             biased;
             () = self.cohort.ready() => {}
+            () = pings => {}
             Some(comer) = comers.recv() => self.comer = Some(comer),
             () = self.ears.came() => {}
             () = front.access().changed(self.changes) => {}
@@ -193,16 +198,14 @@ impl Open {
     }
 
     /// Takes care of one more, if that lacks no other events than the cohort's.
-    fn admit(&mut self, mut held: Box<Held>) {
-        let is_silent = held.heard.is_empty() && !held.line.has_heard();
-        let fit = match &mut held.waiting {
-            Waiting::Connect(held) if is_silent => self.cohort.fit(held.connect.connecting()),
-            _ => None,
+    fn admit(&mut self, mut comer: Comer) {
+        let Some(fit) = self.cohort.fit(comer.connect.connecting()) else {
+            return comer.go_on();
         };
-        let Some(fit) = fit else {
-            return self.front.tasks().hold(held);
-        };
-        let Some((connecting, mut member)) = Member::of(*held) else {
+        if matches!(comer.way, Way::Socket(_)) && self.pings.is_none() {
+            self.pings = Some(self.next_pings());
+        }
+        let Some((connecting, mut member)) = comer.into_member() else {
             return tracing::warn!("a connection could not be moved, and is closed");
         };
         // Keys and revocations may have changed since its right was looked at.
@@ -256,7 +259,7 @@ impl Open {
     /// The same of all.
     async fn scatter(mut self) {
         if let Some(comer) = self.comer.take() {
-            self.front.tasks().hold(comer);
+            comer.go_on();
         }
         for number in self.cohort.numbers() {
             self.cohort.release(number);

@@ -3,19 +3,20 @@
 //! Invariant: a member is told, to the byte, what it would be told by itself. One that takes less than all of it leaves with the
 //! rest.
 
-use std::io::{ErrorKind, Write as _};
+use std::time::Duration;
 
 use halley_session::Batch;
 use halley_wire::bayeux::UsualAnswer;
 
 use super::{
-    member::Member,
+    member::{Member, Way},
     open::{End, Open},
 };
 use crate::{
     bare,
+    carrier::websocket::frames,
     endpoint::bayeux::{usual_answer, write_events},
-    limits::{ALONE_REQUESTS, SLICE_TIME},
+    limits::SLICE_TIME,
 };
 
 /// What the answers of a batch are made of.
@@ -54,7 +55,7 @@ impl Open {
                 };
                 match self.cohort.with(number).is_none_or(is_unusual) {
                     true => self.cohort.release(number),
-                    false => self.write(&batch, number, &date, &mut parts),
+                    false => self.write(&batch, number, (now, &date), &mut parts),
                 }
                 if count % 4 == 0 && clock.monotonic() >= now + SLICE_TIME {
                     break;
@@ -69,7 +70,13 @@ impl Open {
         Ok(())
     }
 
-    fn write(&mut self, batch: &Batch, number: usize, date: &str, parts: &mut Parts) {
+    fn write(
+        &mut self,
+        batch: &Batch,
+        number: usize,
+        (now, date): (Duration, &str),
+        parts: &mut Parts,
+    ) {
         let Some((asked, had, member)) = self.cohort.give(batch, number) else {
             return;
         };
@@ -78,16 +85,14 @@ impl Open {
         let list = parts.answer.list(events, &asked.request);
         let (front, whole) = (&self.front, &mut parts.whole);
         whole.clear();
-        member.repeated.meaning.write(front, date, &list, whole);
+        match &member.way {
+            Way::Polls(polls) => polls.manner().write(front, date, &list, whole),
+            Way::Socket(_) => frames::text_of(&list, whole),
+        }
         let delivered = (parts.starts.len() - had, events.len());
         member.regular.answered(front, delivered);
-        match member.stream.write(whole) {
-            Ok(count) if count == whole.len() => return,
-            Ok(count) => member.lacks(&whole[count..]),
-            Err(error) if error.kind() == ErrorKind::WouldBlock => member.lacks(whole),
-            Err(_) => member.has_gone(),
+        if !member.write(whole, now) {
+            self.cohort.release(number);
         }
-        member.client.alone = ALONE_REQUESTS;
-        self.cohort.release(number);
     }
 }
