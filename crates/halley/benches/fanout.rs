@@ -53,6 +53,7 @@ const ROWS: &[(&str, Row)] = &[
     ("polls", sessions::polls),
     ("sessions", sessions::confirming),
     ("plain", sessions::plain),
+    ("session-sockets", sessions::sockets),
 ];
 
 fn main() -> ExitCode {

@@ -4,6 +4,7 @@
 
 mod bayeux;
 mod body;
+mod frames;
 mod lines;
 mod pace;
 mod poll;
@@ -17,6 +18,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use body::{field, head_end};
 
 use bayeux::Bayeux;
+use frames::Frames;
 use lines::Lines;
 pub use pace::Pace;
 use poll::Poll;
@@ -44,6 +46,11 @@ pub enum Transport {
         /// With the extension by which a client confirms what it got.
         confirms: bool,
     },
+    /// The same by WebSocket.
+    BayeuxSocket {
+        /// As there.
+        confirms: bool,
+    },
 }
 
 /// One reader's connection.
@@ -62,7 +69,7 @@ impl Stream {
         match transport {
             Transport::Sse => (Self::Sse(Sse::default()), Sse::request(host, path)),
             Transport::Lines => (Self::Lines(Lines::default()), Lines::request(host, path)),
-            Transport::Ws => (Self::Ws(Box::new(Ws::new())), Ws::request(host, path)),
+            Transport::Ws => (Self::Ws(Box::new(Ws::new())), Frames::request(host, path)),
             Transport::Poll | Transport::Pull(_) | Transport::NchanPoll => {
                 let (reader, asks) = match transport {
                     Transport::Poll => Poll::open(host, path, Pace::default()),
@@ -73,6 +80,10 @@ impl Stream {
             }
             Transport::Bayeux { confirms } => {
                 let (reader, asks) = Bayeux::open(host, path, confirms);
+                (Self::Bayeux(Box::new(reader)), asks)
+            }
+            Transport::BayeuxSocket { confirms } => {
+                let (reader, asks) = Bayeux::open_socket(host, path, confirms);
                 (Self::Bayeux(Box::new(reader)), asks)
             }
         }

@@ -54,6 +54,17 @@ pub(crate) fn plain(options: &Options) -> io::Result<()> {
     clients(options, "plain clients", &comets(false)?)
 }
 
+/// Both kinds by WebSocket.
+pub(crate) fn sockets(options: &Options) -> io::Result<()> {
+    table::heading(&["Halley"]);
+    for (confirms, what) in [(true, "confirming sockets"), (false, "plain sockets")] {
+        let side = Side::halley()?.by(Transport::BayeuxSocket { confirms });
+        is_ready(&side)?;
+        clients(options, what, &[side])?;
+    }
+    Ok(())
+}
+
 /// Halley and CometD's own server, which is warm.
 fn comets(confirms: bool) -> io::Result<Vec<Side>> {
     table::heading(&["Halley", "CometD"]);

@@ -114,7 +114,7 @@ impl Side {
             Transport::Lines => "/v1/stream/",
             Transport::Ws => "/v1/ws/",
             Transport::NchanPoll => "/poll/",
-            Transport::Bayeux { .. } => "/bayeux#/",
+            Transport::Bayeux { .. } | Transport::BayeuxSocket { .. } => "/bayeux#/",
         };
         Self {
             transport,

@@ -37,10 +37,6 @@ use crate::{
 pub(crate) use opening::{Kept, Opened};
 use waiting::Came;
 
-/// Requests for events that may wait at a time: a newer one ends the one before.
-const CONNECTS_MAX: usize = 4;
-/// Lists of messages that wait for those before them.
-const WAITING_MAX: usize = 64;
 /// A socket that begins while the node goes down ends once nothing has happened on it for so long: its client has its answers
 /// then, and the node need not wait for its turn.
 const LATE_TIME: Duration = Duration::from_secs(1);
@@ -48,6 +44,8 @@ const LATE_TIME: Duration = Duration::from_secs(1);
 /// Why a socket ends whose client takes nothing, and one whose client has said nothing for too long.
 const SLOW: &str = "slow";
 const SILENT: &str = "silent";
+/// The same of one whose request for events cannot be answered now.
+const LATER: &str = "later";
 
 /// Why a socket ends.
 enum End {
@@ -59,6 +57,14 @@ impl End {
     /// Whether its client may still be told something.
     fn is_heard(&self) -> bool {
         !matches!(self, Self::Gone | Self::Close(_, SLOW | SILENT))
+    }
+
+    /// Whether it is because of something that its client said: nothing behind that counts.
+    fn is_for_a_message(&self) -> bool {
+        !matches!(
+            self,
+            Self::Gone | Self::Close(CloseCode::Away, _) | Self::Close(_, LATER | SLOW | SILENT)
+        )
     }
 }
 
@@ -79,6 +85,9 @@ struct Socket<S> {
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
     /// Brings it to its `end`. The stream, to be closed.
     async fn end(mut self: Box<Self>, end: End) -> S {
+        if !end.is_for_a_message() {
+            Box::pin(self.hear_last()).await;
+        }
         Box::pin(self.finish(end.is_heard())).await;
         if let End::Close(code, reason) = end {
             let reason = Utf8Bytes::from_static(reason);
@@ -121,16 +130,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
             };
             let now = clock.monotonic();
             let left = old_from.map_or(Duration::MAX, |from| from.saturating_sub(now));
+            let quiet = now.saturating_sub(self.kept.spoke.max(self.kept.heard));
+            let (pause, is_free) = (keepalive.saturating_sub(quiet), self.is_free());
             let answers = async {
                 match &mut self.answers {
                     Some(answers) => answers.await,
                     None => std::future::pending().await,
                 }
             };
-            let bytes = self.waiting.iter().map(|(bytes, _)| bytes).sum::<usize>();
-            let is_free = self.connects.len() < CONNECTS_MAX
-                && self.waiting.len() < WAITING_MAX
-                && bytes < front.config().limits.body_bytes;
             tokio::select! {
                 biased;
                 told = answers => {
@@ -148,11 +155,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
                     return Err(End::Close(CloseCode::Away, "recycle"));
                 }
                 message = self.stream.next(), if is_free => self.hear(message)?,
-                () = clock.sleep(keepalive.min(left)) => {
+                () = clock.sleep(pause.min(left)) => {
                     if is_late {
                         return Err(End::Close(CloseCode::Away, "drain"));
                     }
-                    if left <= keepalive {
+                    if left <= pause {
                         continue;
                     }
                     if clock.monotonic().saturating_sub(self.kept.heard) > keepalive * SOCKET_QUIET_MAX {
@@ -200,7 +207,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
 
     async fn say(&mut self, told: Result<Vec<u8>, Rejection>) -> Result<(), End> {
         // Its client comes back and asks again.
-        let told = told.map_err(|_| End::Close(CloseCode::Again, "later"))?;
+        let told = told.map_err(|_| End::Close(CloseCode::Again, LATER))?;
         let text = Utf8Bytes::try_from(Bytes::from(told)).expect("answers are UTF-8");
         self.send(Some(Message::Text(text))).await
     }
@@ -208,7 +215,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
     /// Writes what is still to be written, and `message` behind it.
     async fn send(&mut self, message: Option<Message>) -> Result<(), End> {
         let front = self.kept.exchange.front().clone();
-        self.kept.spoke = front.env().clock.monotonic();
+        if message.is_some() {
+            self.kept.spoke = front.env().clock.monotonic();
+        }
         let sending = async {
             match message {
                 Some(message) => self.stream.send(message).await,

@@ -17,17 +17,22 @@ use crate::{carrier::websocket::frames, limits::REQUEST_BYTES};
 impl Open {
     /// Looks at all who have said something, or gone; whether there were any.
     pub(super) async fn hear(&mut self) -> Result<bool, End> {
-        let (mut spoke, mut has_heard) = (Vec::new(), false);
+        let (mut spoke, mut heard) = (Vec::new(), 0);
         loop {
             let has_more = self.gathering.take(&mut spoke)?;
-            has_heard |= !spoke.is_empty();
+            heard += spoke.len();
             self.hear_each(&spoke);
             // Whoever has gone may be asking by another connection already.
             self.let_go().await;
             if !has_more {
-                return Ok(has_heard);
+                return Ok(heard > 0);
             }
             tokio::task::yield_now().await;
+            if heard > self.cohort.numbers().len() {
+                // Some speak without end. After a rest the others are told of again.
+                self.gathering.rest()?;
+                return Ok(true);
+            }
         }
     }
 

@@ -1,10 +1,6 @@
 //! A connection while it is a cohort's, and its ways in and out.
 
-use std::{
-    io::{ErrorKind, Write as _},
-    net::TcpStream,
-    time::Duration,
-};
+use std::{io::Write as _, net::TcpStream, time::Duration};
 
 use bytes::Bytes;
 use halley_net::{Gathering, Line};
@@ -119,14 +115,14 @@ impl Member {
         if let Way::Socket(kept) = &mut self.way {
             kept.spoke = now;
         }
-        let unwritten = |count| Rest::Unwritten(Bytes::copy_from_slice(&bytes[count..]));
-        let rest = match self.stream.write(bytes) {
-            Ok(count) if count == bytes.len() => return true,
-            Ok(count) => unwritten(count),
-            Err(error) if error.kind() == ErrorKind::WouldBlock => unwritten(0),
-            Err(_) => Rest::Gone,
-        };
-        self.rest = Some(Box::new(rest));
+        // Of an error it learns again by itself, and reads what its client has said before.
+        let count = self.stream.write(bytes).unwrap_or(0);
+        if count == bytes.len() {
+            return true;
+        }
+        self.rest = Some(Box::new(Rest::Unwritten(Bytes::copy_from_slice(
+            &bytes[count..],
+        ))));
         self.way.stay_alone();
         false
     }

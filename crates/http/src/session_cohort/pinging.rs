@@ -19,7 +19,7 @@ impl Open {
         self.front.env().clock.monotonic() + self.front.config().keepalive / LOOKS
     }
 
-    /// Pings those that would be quiet for too long by the next look; whoever is silent or old leaves.
+    /// Pings those that would be quiet for too long by the next look; whoever is silent, or would be old by then, leaves.
     pub(super) async fn ping(&mut self) {
         let now = self.front.env().clock.monotonic();
         if self.pings.is_none_or(|due| now < due) {
@@ -38,7 +38,11 @@ impl Open {
             };
             let is_silent = now.saturating_sub(kept.heard) > keepalive * SOCKET_QUIET_MAX;
             let is_due = kept.spoke + keepalive <= next;
-            if is_silent || member.is_unusual(now) || is_due && !member.write(&ping, now) {
+            if is_silent
+                || kept.is_old(next)
+                || member.is_unusual(now)
+                || is_due && !member.write(&ping, now)
+            {
                 self.cohort.release(number);
             }
             if number % MOVED_AT == 0 {

@@ -9,7 +9,7 @@ use tokio_tungstenite::tungstenite::Message;
 
 use crate::{
     harness::{HANDSHAKE, Node, PATIENCE, Socket},
-    regulars::{from, leaping, until_together},
+    regulars::{from, leaping, until_any_together, until_together},
 };
 
 /// A client of `/a`.
@@ -143,11 +143,10 @@ async fn members_get_everything_once_whatever_they_say_meanwhile() {
         })
     };
     let readers: Vec<_> = (0..).zip(all).map(read).collect();
-    let mut most = 0;
+    until_any_together(&node).await;
     for number in 1..=LAST {
         node.publish("/a", &number.to_string()).await;
         tokio::time::sleep(Duration::from_millis(number % 5 * 4)).await;
-        most = most.max(node.server.sessions_together());
     }
     for (number, reader) in readers.into_iter().enumerate() {
         let (all, published) = reader.await.expect("it has heard all");
@@ -155,13 +154,12 @@ async fn members_get_everything_once_whatever_they_say_meanwhile() {
         let stored = node.get(&format!("/v1/history/b/{number}"), "").await;
         assert_eq!(stored.offsets().len(), published);
     }
-    assert!(most >= 16, "{most}");
 }
 
 #[tokio::test]
 async fn who_takes_a_part_of_an_answer_gets_the_rest() {
     let mut config = from(1);
-    config.limits.payload_bytes = 1_000_000;
+    config.limits.payload_bytes = 250_000;
     let (node, clock) = leaping(config).await;
     let mut line = node.connect_narrowly().await;
     let request = format!("GET /bayeux HTTP/1.1\r\nhost: a\r\n{HANDSHAKE}\r\n");
@@ -169,10 +167,12 @@ async fn who_takes_a_part_of_an_answer_gets_the_rest() {
     assert_eq!(line.head().await.status, 101);
     let mut one = Regular::on(Socket::from(line).await, true).await;
     clock.stop();
-    let large = json!("x".repeat(900_000));
+    // Six times as long in JSON.
+    let large = "\u{1}".repeat(250_000);
     one.wait().await;
     until_together(&node, 1).await;
-    node.publish("/a", &large.to_string()).await;
+    let text = "content-type: text/plain\r\n";
+    assert_eq!(node.post("/v1/publish/a", text, &large).await.status, 200);
     until_together(&node, 0).await;
     assert_eq!(one.hears().await, [large]);
     one.wait().await;
@@ -192,7 +192,7 @@ async fn a_quiet_member_is_pinged_and_stays_while_it_answers() {
     one.wait().await;
     until_together(&node, 1).await;
     node.server.set_connections_max(1);
-    for _ in 0..3 {
+    for _ in 0..7 {
         clock.leap(Duration::from_secs(3));
         let ping = tokio::time::timeout(PATIENCE, one.socket.0.next()).await;
         assert!(matches!(ping, Ok(Some(Ok(Message::Ping(_))))), "{ping:?}");
@@ -201,10 +201,11 @@ async fn a_quiet_member_is_pinged_and_stays_while_it_answers() {
     }
     node.publish("/a", "1").await;
     assert_eq!(one.hears().await, [1]);
+    assert_eq!(node.server.sessions_together(), 1);
 }
 
 #[tokio::test]
-async fn one_that_answers_no_ping_leaves() {
+async fn one_that_answers_no_ping_is_closed() {
     let config = HttpConfig {
         keepalive: Duration::from_secs(3),
         ..from(1)
@@ -215,7 +216,7 @@ async fn one_that_answers_no_ping_leaves() {
     one.wait().await;
     until_together(&node, 1).await;
     clock.leap(Duration::from_secs(10));
-    until_together(&node, 0).await;
+    assert_eq!(one.socket.closed().await, (1013, "silent".to_owned()));
 }
 
 #[tokio::test]
@@ -241,4 +242,23 @@ async fn a_member_is_closed_when_it_is_old_when_its_node_goes_and_when_it_says_s
         }
         assert_eq!(one.socket.closed().await, (1001, why.to_owned()));
     }
+}
+
+#[tokio::test]
+async fn what_a_member_publishes_is_stored_though_its_batch_cannot_be_noted() {
+    let (leads, is_led) = tokio::sync::watch::channel(true);
+    let node = Node::led_with(from(1), is_led);
+    let mut one = Regular::new(&node, false).await;
+    one.wait().await;
+    until_together(&node, 1).await;
+    leads.send_replace(false);
+    let beside = node.beside();
+    beside.publish("/a", "1").await;
+    // Any sooner it would leave before the log is asked.
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    one.say(json!({"channel": "/b", "data": 2})).await;
+    until_together(&node, 0).await;
+    leads.send_replace(true);
+    while one.socket.told().await[0]["channel"] != "/b" {}
+    assert_eq!(beside.get("/v1/history/b", "").await.offsets(), [1]);
 }

@@ -1,21 +1,40 @@
-//! Long polls of Bayeux, as CometD's clients make them, on one kept connection.
+//! Sessions of Bayeux as CometD's clients have them, by long polls on one kept connection or by WebSocket.
 //!
 //! Invariant: there is always one request under way, and what an answer brought is confirmed by the next one.
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::body::{Body, Part};
+use super::{
+    body::{Body, Part},
+    frames::Frames,
+};
 
 /// One reader's session.
 #[derive(Debug)]
 pub(crate) struct Bayeux {
-    /// Of each request, up to the value of its length.
-    head: String,
+    session: Session,
+    way: Way,
+}
+
+#[derive(Debug)]
+enum Way {
+    Polls {
+        /// Of each request, up to the value of its length.
+        head: String,
+        body: Body,
+        answer: Vec<u8>,
+    },
+    Socket(Box<Frames>),
+}
+
+/// What it says, by whichever way.
+#[derive(Debug)]
+struct Session {
     channel: String,
     confirms: bool,
-    body: Body,
-    answer: Vec<u8>,
+    /// Bayeux's name of that way.
+    by: &'static str,
     client: String,
     /// What the last answer is confirmed by.
     ack: u64,
@@ -41,37 +60,27 @@ struct Ext<'a> {
 }
 
 impl Bayeux {
-    /// One that reads the channel behind `#` in `path`, and its first request.
+    /// One that reads the channel behind `#` in `path` by long polls, and its first request.
     pub(super) fn open(host: &str, path: &str, confirms: bool) -> (Self, Vec<u8>) {
-        let (path, channel) = path.split_once('#').unwrap_or((path, "/"));
-        let mut reader = Self {
-            head: format!(
-                "POST {path} HTTP/1.1\r\nHost: {host}\r\nContent-Type: application/json\r\nContent-Length: "
-            ),
-            channel: channel.to_owned(),
-            confirms,
+        let (mut session, path) = Session::new(path, confirms, "long-polling");
+        let head = format!(
+            "POST {path} HTTP/1.1\r\nHost: {host}\r\nContent-Type: application/json\r\nContent-Length: "
+        );
+        let mut asks = Vec::new();
+        post(&head, &session.handshake(), &mut asks);
+        let way = Way::Polls {
+            head,
             body: Body::default(),
             answer: Vec::new(),
-            client: String::new(),
-            ack: 0,
-            sent: 0,
-            is_open: false,
         };
-        let mut asks = Vec::new();
-        let handshake = "\"channel\":\"/meta/handshake\",\"version\":\"1.0\",\"minimumVersion\":\"1.0\",\
-            \"supportedConnectionTypes\":[\"long-polling\"]";
-        reader.ask(
-            &format!("{handshake},\"ext\":{{\"ack\":{confirms}}}"),
-            &mut asks,
-        );
-        (reader, asks)
+        (Self { session, way }, asks)
     }
 
-    fn ask(&mut self, members: &str, say: &mut Vec<u8>) {
-        self.sent += 1;
-        let body = format!("[{{\"id\":\"{}\",{members}}}]", self.sent);
-        say.extend_from_slice(self.head.as_bytes());
-        say.extend_from_slice(format!("{}\r\n\r\n{body}", body.len()).as_bytes());
+    /// The same by WebSocket.
+    pub(super) fn open_socket(host: &str, path: &str, confirms: bool) -> (Self, Vec<u8>) {
+        let (session, path) = Session::new(path, confirms, "websocket");
+        let way = Way::Socket(Box::new(Frames::new()));
+        (Self { session, way }, Frames::request(host, path))
     }
 
     pub(super) fn feed(
@@ -80,24 +89,78 @@ impl Bayeux {
         found: &mut impl FnMut(&[u8]),
         say: &mut Vec<u8>,
     ) -> Result<(), String> {
-        let mut body = std::mem::take(&mut self.body);
-        let fed = body.feed(bytes, &mut |part| match part {
-            Part::Head(_) => Ok(()),
-            Part::Bytes(part) => {
-                self.answer.extend_from_slice(part);
+        let session = &mut self.session;
+        match &mut self.way {
+            Way::Polls { head, body, answer } => body.feed(bytes, &mut |part| {
+                match part {
+                    Part::Head(_) => {}
+                    Part::Bytes(part) => answer.extend_from_slice(part),
+                    Part::End => post(
+                        head,
+                        &session.answered(&std::mem::take(answer), found)?,
+                        say,
+                    ),
+                }
                 Ok(())
+            }),
+            Way::Socket(frames) => {
+                let mut next = Vec::new();
+                frames.feed(bytes, say, &mut |answer| {
+                    next.push(session.answered(answer.as_bytes(), found)?);
+                    Ok(())
+                })?;
+                if session.sent == 0 && frames.is_agreed() {
+                    next.push(session.handshake());
+                }
+                next.into_iter().try_for_each(|next| frames.say(next, say))
             }
-            Part::End => self.answered(found, say),
-        });
-        self.body = body;
-        fed
+        }
     }
 
-    /// Takes a whole answer, and asks for the next one.
-    fn answered(&mut self, found: &mut impl FnMut(&[u8]), say: &mut Vec<u8>) -> Result<(), String> {
-        let answer = std::mem::take(&mut self.answer);
-        let told = || format!("the server answered {}", String::from_utf8_lossy(&answer));
-        let messages: Vec<&RawValue> = serde_json::from_slice(&answer).map_err(|_| told())?;
+    pub(super) fn is_open(&self) -> bool {
+        self.session.is_open
+    }
+}
+
+fn post(head: &str, body: &str, say: &mut Vec<u8>) {
+    say.extend_from_slice(head.as_bytes());
+    say.extend_from_slice(format!("{}\r\n\r\n{body}", body.len()).as_bytes());
+}
+
+impl Session {
+    /// One that reads the channel behind `#` in `path`, and what stands before that.
+    fn new<'a>(path: &'a str, confirms: bool, by: &'static str) -> (Self, &'a str) {
+        let (path, channel) = path.split_once('#').unwrap_or((path, "/"));
+        let session = Self {
+            channel: channel.to_owned(),
+            confirms,
+            by,
+            client: String::new(),
+            ack: 0,
+            sent: 0,
+            is_open: false,
+        };
+        (session, path)
+    }
+
+    fn handshake(&mut self) -> String {
+        let Self { by, confirms, .. } = self;
+        let handshake = format!(
+            "\"channel\":\"/meta/handshake\",\"version\":\"1.0\",\"minimumVersion\":\"1.0\",\
+            \"supportedConnectionTypes\":[\"{by}\"],\"ext\":{{\"ack\":{confirms}}}"
+        );
+        self.message(&handshake)
+    }
+
+    fn message(&mut self, members: &str) -> String {
+        self.sent += 1;
+        format!("[{{\"id\":\"{}\",{members}}}]", self.sent)
+    }
+
+    /// Takes a whole answer, and gives what it asks next.
+    fn answered(&mut self, answer: &[u8], found: &mut impl FnMut(&[u8])) -> Result<String, String> {
+        let told = || format!("the server answered {}", String::from_utf8_lossy(answer));
+        let messages: Vec<&RawValue> = serde_json::from_slice(answer).map_err(|_| told())?;
         let mut last = None;
         for raw in messages {
             let message: Message<'_> = serde_json::from_str(raw.get()).map_err(|_| told())?;
@@ -135,18 +198,14 @@ impl Bayeux {
                     ",\"advice\":{\"timeout\":0}"
                 };
                 self.is_open |= last == Some("/meta/subscribe");
+                let by = self.by;
                 format!(
-                    "\"channel\":\"/meta/connect\",{client},\"connectionType\":\"long-polling\"{ack}{first}"
+                    "\"channel\":\"/meta/connect\",{client},\"connectionType\":\"{by}\"{ack}{first}"
                 )
             }
             None => return Err(told()),
         };
-        self.ask(&next, say);
-        Ok(())
-    }
-
-    pub(super) fn is_open(&self) -> bool {
-        self.is_open
+        Ok(self.message(&next))
     }
 }
 

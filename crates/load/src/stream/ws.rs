@@ -1,31 +1,14 @@
 //! Halley's WebSockets, with the one subscription that stands in the address.
-//!
-//! Invariant: pings are answered as they are read, so that a reader lives as long as its server wants.
-
-use std::io::{self, Read, Write};
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use tungstenite::{
-    Error, Message,
-    protocol::{Role, WebSocketConfig, WebSocketContext},
-};
 
-use super::body::head_end;
-use crate::connection::Refusal;
-
-/// Any 16 bytes in base64 (RFC 6455, 4.1): it keeps caches from answering, and there are none.
-const KEY: &str = "aGFsbGV5IGJlbmNoIHdzIQ==";
-/// A reader keeps it; events of a bench are mostly shorter.
-const READ_BYTES: usize = 1024;
-const HEAD_BYTES_MAX: usize = 16 * 1024;
+use super::frames::Frames;
 
 /// One reader's socket.
 #[derive(Debug)]
 pub(crate) struct Ws {
-    /// What has come of the answer's head; `None` behind it.
-    head: Option<Vec<u8>>,
-    frames: WebSocketContext,
+    frames: Frames,
     /// The last one given.
     cursor: String,
     is_open: bool,
@@ -42,32 +25,13 @@ struct Told<'a> {
     end: Option<&'a RawValue>,
 }
 
-/// What has come, and what is to be said: all that the library sees of the connection.
-struct Wire<'a> {
-    heard: &'a [u8],
-    say: &'a mut Vec<u8>,
-}
-
 impl Ws {
     pub(super) fn new() -> Self {
-        let config = WebSocketConfig::default()
-            .read_buffer_size(READ_BYTES)
-            .write_buffer_size(0);
         Self {
-            head: Some(Vec::new()),
-            frames: WebSocketContext::new(Role::Client, Some(config)),
+            frames: Frames::new(),
             cursor: String::new(),
             is_open: false,
         }
-    }
-
-    /// What a reader of `path` says.
-    pub(super) fn request(host: &str, path: &str) -> Vec<u8> {
-        format!(
-            "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
-             Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {KEY}\r\n\r\n"
-        )
-        .into()
     }
 
     pub(super) fn feed(
@@ -76,50 +40,13 @@ impl Ws {
         found: &mut impl FnMut(&[u8]),
         say: &mut Vec<u8>,
     ) -> Result<(), String> {
-        let mut first = Vec::new();
-        let mut wire = Wire { heard: bytes, say };
-        if let Some(head) = &mut self.head {
-            head.extend_from_slice(bytes);
-            let Some(end) = head_end(head) else {
-                return match head.len() > HEAD_BYTES_MAX {
-                    true => Err("a head without an end".to_owned()),
-                    false => Ok(()),
-                };
-            };
-            if !head.starts_with(b"HTTP/1.1 101") {
-                return Err(Refusal::of(head, end).to_string());
-            }
-            first = head.split_off(end);
-            self.head = None;
-            wire.heard = &first;
-        }
-        let read = self.messages(&mut wire, found);
-        drop(first);
-        read
-    }
-
-    fn messages(
-        &mut self,
-        wire: &mut Wire<'_>,
-        found: &mut impl FnMut(&[u8]),
-    ) -> Result<(), String> {
-        loop {
-            let text = match self.frames.read(wire) {
-                Ok(Message::Text(text)) => text,
-                Ok(Message::Close(why)) => {
-                    let why = why.map_or_else(String::new, |why| format!(": {why}"));
-                    return Err(format!("the socket was closed{why}"));
-                }
-                Ok(_) => continue,
-                Err(Error::Io(error)) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
-                Err(error) => return Err(error.to_string()),
-            };
+        self.frames.feed(bytes, say, &mut |text| {
             let Ok(Told {
                 cursor,
                 events,
                 error,
                 end,
-            }) = serde_json::from_str(&text)
+            }) = serde_json::from_str(text)
             else {
                 return Err(format!("the server said {text}"));
             };
@@ -133,7 +60,8 @@ impl Ws {
             events
                 .iter()
                 .for_each(|event| found(event.get().as_bytes()));
-        }
+            Ok(())
+        })
     }
 
     pub(super) fn cursor(&self) -> &str {
@@ -142,25 +70,6 @@ impl Ws {
 
     pub(super) fn is_open(&self) -> bool {
         self.is_open
-    }
-}
-
-impl Read for Wire<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        match self.heard.read(buffer) {
-            Ok(0) => Err(io::ErrorKind::WouldBlock.into()),
-            read => read,
-        }
-    }
-}
-
-impl Write for Wire<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.say.write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }
 

@@ -15,10 +15,39 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::{End, Socket, waiting::Came};
 use crate::endpoint::bayeux::Exchange;
 
+/// Requests for events that may wait at a time: a newer one ends the one before.
+const CONNECTS_MAX: usize = 4;
+/// Lists of messages that wait for those before them.
+const WAITING_MAX: usize = 64;
+/// For how long a socket that ends is still heard.
+const LAST_TIME: Duration = Duration::from_millis(10);
 /// How long requests for events may take to be answered whose session has ended.
 const PARTING_TIME: Duration = Duration::from_secs(5);
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
+    /// Whether there is room for more of what its client says.
+    pub(super) fn is_free(&self) -> bool {
+        let bytes = self.waiting.iter().map(|(bytes, _)| bytes).sum::<usize>();
+        self.connects.len() < CONNECTS_MAX
+            && self.waiting.len() < WAITING_MAX
+            && bytes < self.kept.exchange.front().config().limits.body_bytes
+    }
+
+    /// Takes what has come and was not read, as while a cohort waited for the log.
+    pub(super) async fn hear_last(&mut self) {
+        let mut over = self.kept.exchange.front().env().clock.sleep(LAST_TIME);
+        for _ in 0..WAITING_MAX {
+            let message = tokio::select! {
+                biased;
+                message = self.stream.next(), if self.is_free() => message,
+                () = &mut over => return,
+            };
+            if self.hear(message).is_err() {
+                return;
+            }
+        }
+    }
+
     /// Begins to answer what does not wait for events.
     pub(super) fn begin(&mut self, messages: Vec<Asked>) {
         let takes_leave = |one: &Asked| matches!(one.asked, bayeux::Asked::Disconnect);

@@ -82,6 +82,11 @@ impl Opened {
 }
 
 impl Kept {
+    /// Whether it should have ended by `then`.
+    pub(crate) fn is_old(&self, then: Duration) -> bool {
+        self.old_from.is_some_and(|from| from <= then)
+    }
+
     /// Has one that has left a cohort go on by itself.
     pub(crate) fn go_on(self, leaver: Leaver) {
         let tasks = self.exchange.front().tasks().clone();

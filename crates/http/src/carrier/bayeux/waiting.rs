@@ -54,7 +54,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
             Came::Offered(offered) => *offered,
         };
         let front = Arc::clone(self.kept.exchange.front());
-        let way_in = match front.admit().is_ok() && self.is_at_rest()? {
+        // A cohort looks at the age of its sockets only when it pings them.
+        let is_young = !self
+            .kept
+            .is_old(front.env().clock.monotonic() + front.config().keepalive);
+        let way_in = match is_young && front.admit().is_ok() && self.is_at_rest()? {
             true => front.session_cohorts().way_in(kind, &front),
             false => None,
         };
