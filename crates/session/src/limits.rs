@@ -24,6 +24,8 @@ pub(crate) const NOTED_EVERY_MS: u64 = 30_000;
 pub(crate) const GONE_NOTED_MAX: usize = 500;
 /// Clients of one shard of which a node knows where they were when they were answered last.
 pub(crate) const ANSWERED_MAX: usize = 65_536;
+/// Seats of one shard's sessions for which there stays room when all have gone.
+pub(crate) const SEATS_KEPT: usize = 1_024;
 /// Changes of one shard's sessions that wait for the log: so many whose outcome is waited for, and as many others.
 pub(crate) const CHANGES_MAX: usize = 10_000;
 /// Bytes of changes in one command, about.

@@ -3,8 +3,9 @@
 //! Invariant: a session has one that waits here; a newer one takes its place.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashMap},
     future::poll_fn,
+    hash::{BuildHasherDefault, DefaultHasher},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{
@@ -24,7 +25,7 @@ use tokio::sync::{self, Notify};
 
 use crate::{
     changes::Changes,
-    limits::{ANSWERED_MAX, BEHIND_MAX, GONE_NOTED_MAX, READ_TIME, WATCH_EVERY},
+    limits::{ANSWERED_MAX, BEHIND_MAX, GONE_NOTED_MAX, READ_TIME, SEATS_KEPT, WATCH_EVERY},
     numbers::Shown,
 };
 
@@ -40,7 +41,8 @@ pub(crate) struct Seats {
 
 #[derive(Debug, Default)]
 struct State {
-    seats: BTreeMap<SessionId, Arc<Seat>>,
+    /// In one piece: the nodes of a tree would each keep a page of what many requests needed for a moment. Nodes draw the ids.
+    seats: HashMap<SessionId, Arc<Seat>, BuildHasherDefault<DefaultHasher>>,
     /// Clients that have been answered, and have not asked again yet.
     answered: BTreeMap<SessionId, Answered>,
     /// Changes up to here were told.
@@ -360,6 +362,10 @@ impl Drop for Seated {
             .is_some_and(|seat| Arc::ptr_eq(seat, &self.seat))
         {
             state.seats.remove(&self.id);
+            let room = 2 * state.seats.len() + SEATS_KEPT;
+            if state.seats.capacity() > 4 * room {
+                state.seats.shrink_to(room);
+            }
         }
     }
 }
