@@ -19,7 +19,7 @@ use std::{
 
 use bytes::Bytes;
 use halley_env::{BoxFuture, Env, Task};
-use halley_shard::{Reply, Revision, ShardId, codec, level};
+use halley_shard::{Next, Reply, Revision, ShardId, codec, level};
 use thiserror::Error;
 
 pub use self::current::Decisions;
@@ -147,7 +147,8 @@ pub enum UpstreamError {
 pub struct RemoteLog {
     link: Arc<Link>,
     task: Mutex<Option<Task>>,
-    /// How far each shard was when it was first read: whatever an earlier life of this node gave out is not behind.
+    /// How far each shard was when it was first read, or the newest history since: nothing that this node gave out is behind, in
+    /// this life or an earlier one.
     floors: Mutex<BTreeMap<ShardId, (Cluster, Revision)>>,
     current: Arc<Current>,
 }
@@ -221,7 +222,7 @@ impl RemoteLog {
         }
     }
 
-    /// How far the shard was when it was first read here, which the first reading asks its leader.
+    /// How far whoever answers must be; the first reading asks the leader.
     async fn floor(&self, shard: ShardId, deadline: Duration) -> Result<Revision, LogError> {
         let Some(cluster) = self.link.formed_within(deadline).await else {
             return Err(LogError::NoLeader { shard });
@@ -394,13 +395,23 @@ impl ShardLog for RemoteLog {
             let ends = clock.monotonic().saturating_add(deadline);
             let at_least = at_least.max(self.floor(shard, deadline).await?);
             let left = ends.saturating_sub(clock.monotonic());
+            let cluster = self.link.cluster();
             let bytes = self
                 .ask(shard, left, |target, cluster, patience| {
                     let upstream = self.link.upstream(target);
                     upstream.read(cluster, shard, query.clone(), at_least, patience)
                 })
                 .await?;
-            ReadAnswer::decode(&bytes).map_err(|error| LogError::Unreadable(error.to_string()))
+            let answer = ReadAnswer::decode(&bytes)
+                .map_err(|error| LogError::Unreadable(error.to_string()))?;
+            if let ReadAnswer::History(Next::Items { through, .. }) = &answer
+                && let Some((of, floor)) = self.floors().get_mut(&shard)
+                && Some(*of) == cluster
+            {
+                // The next upstream that is asked may be behind this one.
+                *floor = (*floor).max(*through);
+            }
+            Ok(answer)
         })
     }
 

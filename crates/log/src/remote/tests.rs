@@ -2,11 +2,11 @@
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use halley_shard::{ClusterId, Command, Settings, ShardCount};
+use halley_shard::{Budget, ChannelName, ClusterId, Command, Settings, ShardCount};
 
 use super::*;
 use crate::{
-    MemoryConfig, MemoryLog, conformance,
+    HistoryStart, MemoryConfig, MemoryLog, conformance,
     revocations::{Revocation, Revoked},
 };
 
@@ -222,6 +222,37 @@ async fn a_started_edge_reads_nothing_behind_the_leader_and_asks_it_once() {
         assert!(matches!(read, Err(LogError::Behind { .. })), "{read:?}");
     }
     assert_eq!(lagging.barriers.load(Ordering::Relaxed), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_history_is_older_than_one_that_another_upstream_gave() {
+    let (log, links) = linked(&[1, 1]);
+    let history = async || {
+        let query = ReadQuery::History {
+            channel: ChannelName::parse("/a").unwrap(),
+            start: HistoryStart::Latest,
+            budget: Budget {
+                items: 1,
+                bytes: 1,
+                scanned: 1,
+            },
+        };
+        log.read(SHARD, query, Revision::ZERO, ms(5_000)).await
+    };
+    assert!(history().await.is_ok());
+    // It takes a revision, at the first upstream alone.
+    let cut = Command::Cut {
+        secret: [0; 16],
+        places: Vec::new(),
+    };
+    let made = log
+        .submit(SHARD, codec::encode_command(&cut), ms(5_000))
+        .await;
+    assert!(matches!(made, Ok(Reply::Common(_))), "{made:?}");
+    assert!(history().await.is_ok());
+    links[0].replace(None);
+    let older = history().await;
+    assert!(older.is_err(), "{older:?}");
 }
 
 /// A log whose cluster has revoked something, and which may be cut off from it.
