@@ -2,7 +2,7 @@
 // are killed. What is published through a node's own interface must come to each of them.
 //
 // usage: node bayeux.mjs [clients=3] [seconds=12] [only=NAME] [together=1]
-//   together: sessions are served in cohorts however few they are, and all must have been in one
+//   together: sessions are served in cohorts however few they are, and all by WebSocket must have been in one
 //   HALLEY_BINARY, HALLEY_BASE_PORT: a cluster of its own; HALLEY_TEST_CLIENTS: a folder with node_modules
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -171,12 +171,14 @@ const kill = async () => {
   }
 };
 if (together) {
+  // These clients' long polls seldom come in one piece, as those of browsers do.
+  const sockets = all.filter(({ name }) => name.includes("websocket")).length;
   let members;
   await until(async () => {
     await publish(0.1);
     members = (await nodes.sums("halley_sessions_together"))[""];
-    return members >= all.length;
-  }, () => `all ${all.length} are in cohorts, not ${members}`);
+    return members >= sockets;
+  }, () => `${sockets} are in cohorts, not ${members}`);
 }
 await Promise.all([publish(seconds), kill()]);
 const expected = Array.from({ length: published }, (_, n) => n);
