@@ -1,3 +1,5 @@
+//! What the quotas of a client allow, and when.
+
 use std::net::{IpAddr, Ipv4Addr};
 
 use halley_env::SystemClock;

@@ -1,3 +1,5 @@
+//! Connections over loopback, told of while the gathering listens and after it has rested.
+
 use std::{
     io::{Read as _, Write as _},
     net::TcpListener,

@@ -1,3 +1,5 @@
+//! The usual request and its answer, held against those of any message.
+
 use bytes::Bytes;
 use proptest::{prelude::*, test_runner::RngSeed};
 
