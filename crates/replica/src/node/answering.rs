@@ -161,7 +161,8 @@ impl Node {
                 let Some(found) = self.group(group) else {
                     return Say::Refused("no such group here yet".into());
                 };
-                if let Ask::Vote(form) | Ask::PreVote(form) = &ask
+                // A candidate syncs its own vote, and its entries with it. A pre-vote may name an entry that is not on the disk yet.
+                if let Ask::Vote(form) = &ask
                     && let (Some(node), Some(last)) = (NodeId::new(from), form.last)
                 {
                     let mark = LogMark {
