@@ -147,8 +147,8 @@ pub enum UpstreamError {
 pub struct RemoteLog {
     link: Arc<Link>,
     task: Mutex<Option<Task>>,
-    /// How far each shard was when it was first read, or the newest history since: nothing that this node gave out is behind, in
-    /// this life or an earlier one.
+    /// How far each shard was when it was first read, or in the newest history since. Nothing older is read: this node may have
+    /// given out as much, in this life or an earlier one.
     floors: Mutex<BTreeMap<ShardId, (Cluster, Revision)>>,
     current: Arc<Current>,
 }

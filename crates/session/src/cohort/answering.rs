@@ -153,7 +153,7 @@ impl<T> Cohort<T> {
     pub fn give(&mut self, batch: &Batch, number: usize) -> Option<(&Asked, usize, &mut T)> {
         let member = self.members.get(number)?;
         let connecting = &mut member.connecting;
-        // What the log has noted is given in any case.
+        // Of those who confirm nothing this was asked before their batch was noted.
         if self.kind.acks && connecting.seated.seat.has_any() {
             self.release(number);
             return None;
