@@ -303,20 +303,6 @@ impl Broker {
         Some(logs)
     }
 
-    /// Whether `cursor` has reached the log's head in every shard that it names.
-    pub(crate) async fn reached(&self, cursor: &Cursor) -> bool {
-        let Some(log) = self.nodes.iter().find_map(|node| node.log()) else {
-            return false;
-        };
-        for (shard, revision) in cursor.positions() {
-            let head = log.barrier(*shard, Duration::from_secs(1)).await;
-            if !head.is_ok_and(|head| *revision >= head) {
-                return false;
-            }
-        }
-        true
-    }
-
     /// The log's heads in the shards that `cursor` names.
     pub(crate) async fn heads(&self, cursor: &Cursor) -> Option<Cursor> {
         let log = self.nodes.iter().find_map(|node| node.log())?;

@@ -134,13 +134,10 @@ impl Life {
         Ok(())
     }
 
-    /// Whether the subscription has reached the log's head, not only gone quiet. A stream says only now and then how far it is:
-    /// it must reach the heads that were `due` when it was quiet first.
+    /// Whether the subscription has reached the heads that were `due` when it was quiet first. Those of the moment would run
+    /// away from it: what sessions note moves them without any publish.
     async fn held(&self, subscription: &mut Reading, due: &mut Option<Cursor>) -> bool {
         let cursor = subscription.cursor();
-        if !self.streamed {
-            return self.broker.reached(&cursor).await;
-        }
         if due.is_none() {
             *due = self.broker.heads(&cursor).await;
         }
