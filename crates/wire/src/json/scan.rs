@@ -221,14 +221,17 @@ impl<'a> Scanner<'a> {
     fn string(&mut self) -> Result<(), Flaw> {
         self.at += 1;
         loop {
+            self.at += plain_blocks(&self.text[self.at..]);
+            while self.peek().is_some_and(is_plain) {
+                self.at += 1;
+            }
             match self.peek() {
                 Some(b'"') => {
                     self.at += 1;
                     return Ok(());
                 }
                 Some(b'\\') => self.escape()?,
-                Some(0..0x20) => return Err(self.flaw("a control character in a string")),
-                Some(_) => self.at += 1,
+                Some(_) => return Err(self.flaw("a control character in a string")),
                 None => return Err(self.flaw("an open string")),
             }
         }
@@ -282,4 +285,18 @@ impl<'a> Scanner<'a> {
         }
         Ok(unit)
     }
+}
+
+/// Whether `byte` stands for itself in a string.
+fn is_plain(byte: u8) -> bool {
+    (byte >= 0x20) & (byte != b'"') & (byte != b'\\')
+}
+
+/// How many bytes at the front of `text` are plain, in whole blocks: a processor looks at one in a single step.
+fn plain_blocks(text: &[u8]) -> usize {
+    const BLOCK: usize = 16;
+    let (blocks, _) = text.as_chunks::<BLOCK>();
+    let are_plain =
+        |block: &&[u8; BLOCK]| block.iter().fold(true, |all, byte| all & is_plain(*byte));
+    BLOCK * blocks.iter().take_while(are_plain).count()
 }
