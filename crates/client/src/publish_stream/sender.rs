@@ -8,6 +8,7 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
+use halley_env::BoxFuture;
 use halley_wire::Code;
 use tokio::sync::{mpsc, oneshot};
 
@@ -83,11 +84,18 @@ pub(super) struct Sender {
     sequence: u64,
     unanswered: VecDeque<Unanswered>,
     link: Option<Link>,
+    alarm: Option<Alarm>,
     /// Why there is no link, once the last one was lost or none could be opened.
     obstacle: Option<ClientError>,
     failures: u32,
     /// Somebody was reached since the stream began.
     reached: bool,
+}
+
+/// Rings when a publish is late, which may have its answer by then.
+struct Alarm {
+    at: Duration,
+    rung: BoxFuture<'static, ()>,
 }
 
 enum Woken {
@@ -106,6 +114,7 @@ impl Sender {
             sequence: 0,
             unanswered: VecDeque::new(),
             link: None,
+            alarm: None,
             obstacle: None,
             failures: 0,
             reached: false,
@@ -136,12 +145,29 @@ impl Sender {
 
     async fn wait(&mut self) -> Woken {
         let room = self.has_room();
-        let late = self.time_left();
-        let orders = self.orders.as_mut().filter(|_| room);
-        tokio::select! {
-            answer = next(self.link.as_mut()) => Woken::Answer(answer),
-            order = receive(orders) => Woken::Order(order),
-            () = self.shared.env.clock.sleep(late) => Woken::Late,
+        loop {
+            let due = self.unanswered.front();
+            let due = due.map(|oldest| oldest.late_at(self.shared.config.deadline));
+            let clock = &self.shared.env.clock;
+            // Later ones are late later, so an alarm serves many.
+            if let Some(due) = due
+                && self.alarm.as_ref().is_none_or(|alarm| alarm.at > due)
+            {
+                let rung = clock.sleep(due.saturating_sub(clock.monotonic()));
+                self.alarm = Some(Alarm { at: due, rung });
+            }
+            let orders = self.orders.as_mut().filter(|_| room);
+            tokio::select! {
+                biased;
+                answer = next(self.link.as_mut()) => return Woken::Answer(answer),
+                order = receive(orders) => return Woken::Order(order),
+                at = rung(self.alarm.as_mut()) => {
+                    self.alarm = None;
+                    if due.is_some_and(|due| due <= at) {
+                        return Woken::Late;
+                    }
+                }
+            }
         }
     }
 
@@ -373,6 +399,14 @@ async fn next(link: Option<&mut Link>) -> Result<v1::PublishStreamResponse, Clie
         Some(link) => link.next().await,
         None => std::future::pending().await,
     }
+}
+
+async fn rung(alarm: Option<&mut Alarm>) -> Duration {
+    let Some(alarm) = alarm else {
+        return std::future::pending().await;
+    };
+    alarm.rung.as_mut().await;
+    alarm.at
 }
 
 async fn receive(orders: Option<&mut mpsc::Receiver<Order>>) -> Option<Order> {
