@@ -23,12 +23,15 @@ mod node;
 mod publisher;
 mod read;
 mod remote;
+mod repeating;
 mod shard_log;
 
 pub use admin::{AdminError, ClusterAdmin, ClusterStatus, Group, Member, Progress, Standing};
 pub use memory::{MemoryConfig, MemoryLog};
 pub use node::{Check, NodeStatus, NodeView, Role};
-pub use publisher::{BatchError, BatchItem, DeleteOutcome, PublishError, Publisher, Stream};
+pub use publisher::{
+    Admission, BatchError, BatchItem, DeleteOutcome, PublishError, Publisher, Stream,
+};
 pub use read::{HistoryStart, ReadAnswer, ReadQuery};
 pub use remote::{Decisions, RemoteLog, Upstream, UpstreamError, UpstreamFollow, UpstreamStanding};
 pub use shard_log::{Cluster, FollowEnd, Following, LogError, ShardLog};

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-/// Entries (applied commands) of a shard kept for followers; one that is further behind is ended.
+/// Entries (applied commands, publishes that came together as one) of a shard kept for followers; one that is further behind is ended.
 pub const FEED_ENTRIES_MAX: usize = 65_536;
 /// Bytes of changes of a shard kept for followers, as retention counts events.
 pub const FEED_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Bytes after which one batch of a following ends; it has at least one message, which may be larger.
 pub const FOLLOW_BATCH_BYTES: usize = 256 * 1024;
-/// Entries looked at by one step of a following, so that the shard is not locked for longer.
+/// Changes looked at by one step of a following, so that the shard is not locked for longer.
 pub const FOLLOW_SCAN_MAX: usize = 1_024;
 /// Windows and answers to interests looked at by one step of a following.
 pub const FOLLOW_WINDOWS_MAX: usize = 1_024;

@@ -4,26 +4,27 @@
 
 mod batch;
 mod command;
+mod numbered;
 mod submission;
 
-use std::{borrow::Borrow, collections::BTreeMap, future::Future, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use halley_env::Env;
 use halley_shard::{
-    ChannelName, ClientAddress, Command, Cursor, Origin, ProducerId, Publication, Published,
-    Refusal, Reply, Revision, ShardId, Stamp, codec, level,
+    ChannelName, ClientAddress, Command, Cursor, ProducerId, Publication, Published, Refusal,
+    Reply, Revision, ShardId, Stamp, codec, level,
 };
 use metrics::{Counter, Histogram, counter, histogram};
 use thiserror::Error;
 
 pub use batch::{BatchError, BatchItem};
+pub use numbered::{Admission, Stream};
 use submission::Submission;
 
 use crate::{
     Cluster, LogError, ReadAnswer, ReadQuery, ShardLog, limits,
-    quotas::{Exceeded, Fate, Paid, Quotas},
+    quotas::{Exceeded, Quotas},
     route::Minter,
 };
 
@@ -51,17 +52,6 @@ pub enum PublishError {
     /// Its client has published too much.
     #[error(transparent)]
     Exceeded(#[from] Exceeded),
-}
-
-/// What a publish of a numbered stream says of itself (`PublishStream`, docs/protocols/grpc.md).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stream {
-    /// The stream's id.
-    pub producer: ProducerId,
-    /// This publish's number.
-    pub sequence: u64,
-    /// Number of the stream's previous publish to the same shard.
-    pub previous: Option<u64>,
 }
 
 /// What a deletion did.
@@ -122,32 +112,6 @@ impl Publisher {
         Ok(refused)
     }
 
-    /// The same of a publish that has an order: one that was refused would be missed by all behind it, so they wait for one another.
-    async fn admit_in_order(
-        &self,
-        client: ClientAddress,
-        stream: Stream,
-        publication: &Publication,
-    ) -> Paid {
-        let bytes = publication.content.data.len();
-        let number = (stream.producer, stream.sequence);
-        let (mut wait, paid) = self.quotas.wait_to_publish(client, number, bytes);
-        let mut new = Vec::new();
-        if let Some(cluster) = self.log.cluster() {
-            let one = std::slice::from_ref(publication);
-            new = self.new_channels(client, one, cluster).await;
-        }
-        for channel in &new {
-            wait = wait.max(self.quotas.wait_to_begin_channel(client, *channel));
-        }
-        if !wait.is_zero() {
-            self.env.clock.sleep(wait).await;
-        }
-        new.into_iter()
-            .for_each(|channel| self.quotas.note_known(channel));
-        paid
-    }
-
     /// The channels that are not there yet, as far as anybody can tell; none where they are not counted.
     async fn new_channels(
         &self,
@@ -176,6 +140,11 @@ impl Publisher {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
+    /// Whether a command may say whom it is from.
+    fn tells_clients_apart(&self) -> bool {
+        self.log.feature_level() >= level::SHARES
+    }
+
     /// The command, with whom it is from where the shard would remember that.
     fn publishing(
         &self,
@@ -183,9 +152,8 @@ impl Publisher {
         stamp: Stamp,
         publications: Vec<Publication>,
     ) -> Command {
-        let remembered = matches!(stamp.origin, Origin::Client { .. })
-            || publications.iter().any(|one| one.key.is_some());
-        if remembered && client.is_known() && self.log.feature_level() >= level::SHARES {
+        let remembered = publications.iter().any(|one| one.key.is_some());
+        if remembered && client.is_known() && self.tells_clients_apart() {
             return Command::PublishFrom {
                 client,
                 stamp,
@@ -250,84 +218,6 @@ impl Publisher {
         let results = self.measured(publishing).await;
         results.iter().for_each(|result| self.count(result));
         results
-    }
-
-    /// Publishes one event of a client's numbered stream.
-    ///
-    /// # Errors
-    /// [`PublishError`]; `OutOfSequence` and `StaleKey` are refusals of the stream's number.
-    pub async fn publish_numbered(
-        &self,
-        stream: Stream,
-        publication: Publication,
-        deadline: Duration,
-    ) -> PublishResult {
-        self.publish_numbered_from(ClientAddress::UNKNOWN, stream, publication, deadline)
-            .await
-    }
-
-    /// As [`Publisher::publish_numbered`]; what shards remember of it takes the share of `client`.
-    ///
-    /// # Errors
-    /// As there.
-    pub async fn publish_numbered_from(
-        &self,
-        client: ClientAddress,
-        stream: Stream,
-        publication: impl Borrow<Publication>,
-        deadline: Duration,
-    ) -> PublishResult {
-        let publication = publication.borrow();
-        let mut paid = self.admit_in_order(client, stream, publication).await;
-        paid.fate = Fate::Unknown;
-        let publishing = async {
-            let (cluster, ends) = self.begin(deadline).await?;
-            let submission = Submission {
-                cluster,
-                shard: cluster.shards.shard_of(publication.channel.hash64()),
-                ends,
-            };
-            // There are many at a time: while one is on its way its bytes are all that lasts.
-            let command = self.numbered(client, stream, publication);
-            let reply = self.submit(&submission, command).await;
-            results_of(reply, 1, &submission)
-                .pop()
-                .expect("as many results as publications")
-        };
-        let result = self.measured(publishing).await;
-        self.count(&result);
-        // What was not stored comes again, and is paid for once.
-        paid.fate = match &result {
-            // What had no room comes again at once, and would have to wait for its turn behind others.
-            Err(PublishError::Log(e)) if *e == LogError::UnknownOutcome || e.is_of_the_moment() => {
-                Fate::Unknown
-            }
-            Err(
-                PublishError::Log(_)
-                | PublishError::Exceeded(_)
-                | PublishError::Refused(Refusal::OutOfSequence { .. } | Refusal::Overloaded { .. }),
-            ) => Fate::Refused,
-            Ok(_) | Err(PublishError::Refused(_)) => Fate::Done,
-        };
-        result
-    }
-
-    /// The bytes of a publish of a client's stream.
-    fn numbered(&self, client: ClientAddress, stream: Stream, publication: &Publication) -> Bytes {
-        let Stream {
-            producer,
-            sequence,
-            previous,
-        } = stream;
-        let stamp = Stamp {
-            producer,
-            sequence,
-            previous,
-            origin: Origin::Client {
-                submission: self.env.rng.next_u64(),
-            },
-        };
-        codec::encode_command(&self.publishing(client, stamp, vec![publication.clone()]))
     }
 
     /// Notes that the client of a numbered stream has ended it in order, with `last` the newest number of each shard, all

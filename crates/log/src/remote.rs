@@ -18,6 +18,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use halley_env::{BoxFuture, Env, Task};
 use halley_shard::{Next, Reply, Revision, ShardId, codec, level};
 use thiserror::Error;
@@ -376,6 +377,18 @@ impl ShardLog for RemoteLog {
                 }
             }
         })
+    }
+
+    /// [`RemoteLog::submit`] tries until the deadline by itself.
+    fn deliver<'a>(
+        &'a self,
+        shard: ShardId,
+        commands: Vec<Bytes>,
+        deadline: Duration,
+        _env: &'a Env,
+    ) -> BoxFuture<'a, Vec<Result<Reply, LogError>>> {
+        let each = |command| self.submit(shard, command, deadline);
+        Box::pin(join_all(commands.into_iter().map(each)))
     }
 
     fn follow(&self, shard: ShardId) -> Box<dyn Following> {

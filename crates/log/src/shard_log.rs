@@ -3,11 +3,12 @@
 use std::{fmt::Debug, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use halley_env::BoxFuture;
+use futures_util::future::join_all;
+use halley_env::{BoxFuture, Env};
 use halley_shard::{ClusterId, Interest, Reply, Revision, ShardCount, ShardId, Time, level};
 use thiserror::Error;
 
-use crate::{ReadAnswer, ReadQuery, follow::Down, revocations::Revocations};
+use crate::{ReadAnswer, ReadQuery, follow::Down, repeating::repeated, revocations::Revocations};
 
 /// Which history this is, and into how many shards it is cut. Once known it changes only when the history
 /// behind the log was replaced (an edge whose upstreams all came back as another cluster): see
@@ -92,6 +93,19 @@ pub trait ShardLog: Debug + Send + Sync + 'static {
         command: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Reply, LogError>>;
+
+    /// Has `commands` ordered and applied, each sent again where that is safe until `deadline`: who calls this need not try
+    /// again. They set out in their order, together where the log can do that, and may overtake each other; a result for each.
+    fn deliver<'a>(
+        &'a self,
+        shard: ShardId,
+        commands: Vec<Bytes>,
+        deadline: Duration,
+        env: &'a Env,
+    ) -> BoxFuture<'a, Vec<Result<Reply, LogError>>> {
+        let each = |command| repeated(self, shard, command, deadline, env);
+        Box::pin(join_all(commands.into_iter().map(each)))
+    }
 
     /// Follows a shard from now on; interests are given to the returned end.
     fn follow(&self, shard: ShardId) -> Box<dyn Following>;

@@ -17,6 +17,7 @@ mod meta;
 mod meta_machine;
 mod node;
 mod packer;
+mod packet;
 mod peers;
 mod question;
 mod raft;

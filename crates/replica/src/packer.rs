@@ -27,15 +27,16 @@ use crate::{
     group::{Group, Unanswered},
     limits,
     node::ShardTime,
+    packet::{Packet, Size},
     raft::Answer,
 };
 use returning::Returning;
 
-/// What became of a command at this node.
+/// What became of a packet at this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// The shard answered.
-    Reply(Reply),
+    /// The shard answered each of its commands.
+    Replies(Vec<Reply>),
     /// Nothing was stored here.
     Failed(LogError),
     /// It has no answer.
@@ -52,8 +53,10 @@ pub(crate) struct Packer {
 #[derive(Default)]
 struct Queue {
     waiting: VecDeque<Waiting>,
-    /// Commands taken so far.
+    /// Packets taken so far.
     taken: u64,
+    /// Commands that wait.
+    commands: usize,
     /// Publishes that wait.
     publishes: usize,
     /// Bytes of the commands that wait.
@@ -68,38 +71,36 @@ struct Queue {
 }
 
 impl Queue {
+    /// A packet waits no more.
+    fn leave(&mut self, packet: &Packet) {
+        self.commands -= packet.commands.len();
+        self.publishes -= packet.size.publishes;
+        self.packable -= packet.size.bytes;
+    }
+
     /// Whether another entry should be proposed now.
     fn is_worth_an_entry(&mut self) -> bool {
         let many = self.publishes >= limits::PACK_PUBLISHES_WORTH;
         let large = self.packable >= limits::PACK_BYTES_MAX;
         match self.flying {
-            0 => many || large || !self.returning.are_missing(self.waiting.len()),
+            0 => many || large || !self.returning.are_missing(self.commands),
             flying => flying < limits::IN_FLIGHT_MAX && (many || large),
         }
     }
 }
 
 struct Waiting {
-    /// Rises with every command.
+    /// Rises with every packet.
     number: u64,
-    command: Bytes,
-    publishes: usize,
+    packet: Packet,
     answer: oneshot::Sender<Outcome>,
 }
 
 impl Waiting {
-    fn cost(&self) -> u64 {
-        cost(&self.command)
-    }
-
     fn end(self, outcome: Outcome) {
         // Whoever gave up waiting does not want it.
         let _gone = self.answer.send(outcome);
     }
-}
-
-fn cost(command: &Bytes) -> u64 {
-    u64::try_from(command.len()).expect("a length fits") + limits::PROPOSAL_OVERHEAD_BYTES
 }
 
 impl fmt::Debug for Packer {
@@ -124,34 +125,24 @@ impl Packer {
             .expect("nobody panics while holding the queue")
     }
 
-    /// Takes a command, and gives it a number. The receiver has its outcome, or is closed when it may have been stored.
+    /// Takes a packet, and gives it a number. The receiver has its outcome, or is closed when it may have been stored.
     ///
     /// # Errors
     /// [`LogError`]; nothing was taken then.
     pub(crate) fn push(
         &self,
-        command: Bytes,
+        packet: Packet,
     ) -> Result<(u64, oneshot::Receiver<Outcome>), LogError> {
-        let publishes = match codec::decode_command(&command) {
-            Ok(
-                Command::Publish { publications, .. } | Command::PublishFrom { publications, .. },
-            ) => publications.len(),
-            Ok(_) => 1,
-            Err(error) => return Err(LogError::Unreadable(error.to_string())),
-        };
+        // An entry that cannot be read would end every node.
+        let checked = packet.commands.iter().try_for_each(codec::check_command);
+        checked.map_err(|error| LogError::Unreadable(error.to_string()))?;
         let (answer, outcome) = oneshot::channel();
         let mut queue = self.queue();
         let number = queue.taken + 1;
-        let waiting = Waiting {
-            number,
-            command,
-            publishes,
-            answer,
-        };
         if queue.closed {
             return Err(LogError::Draining);
         }
-        let bytes = queue.bytes + waiting.cost();
+        let bytes = queue.bytes + packet.cost();
         if bytes > limits::PROPOSALS_BYTES_MAX {
             return Err(LogError::Overloaded {
                 what: "proposals",
@@ -161,9 +152,14 @@ impl Packer {
         }
         queue.taken = number;
         queue.bytes = bytes;
-        queue.publishes += publishes;
-        queue.packable += waiting.command.len();
-        queue.waiting.push_back(waiting);
+        queue.commands += packet.commands.len();
+        queue.publishes += packet.size.publishes;
+        queue.packable += packet.size.bytes;
+        queue.waiting.push_back(Waiting {
+            number,
+            packet,
+            answer,
+        });
         self.tell_more(&queue);
         let worth = queue.is_worth_an_entry();
         drop(queue);
@@ -173,7 +169,12 @@ impl Packer {
         Ok((number, outcome))
     }
 
-    /// Gives a command back that was not proposed yet: nothing was stored of it, and nothing will be. `false` when it has gone
+    /// Takes a command that nobody waits for, if it can.
+    pub(crate) fn push_own(&self, command: &Command) {
+        let _outcome = self.push(Packet::of(codec::encode_command(command)));
+    }
+
+    /// Gives a packet back that was not proposed yet: nothing was stored of it, and nothing will be. `false` when it has gone
     /// on its way, or was never there.
     pub(crate) fn withdraw(&self, number: u64) -> bool {
         let mut queue = self.queue();
@@ -181,9 +182,8 @@ impl Packer {
         let Some(waiting) = found.ok().and_then(|place| queue.waiting.remove(place)) else {
             return false;
         };
-        queue.publishes -= waiting.publishes;
-        queue.packable -= waiting.command.len();
-        queue.bytes = queue.bytes.saturating_sub(waiting.cost());
+        queue.leave(&waiting.packet);
+        queue.bytes = queue.bytes.saturating_sub(waiting.packet.cost());
         self.tell_more(&queue);
         true
     }
@@ -196,14 +196,14 @@ impl Packer {
     /// Commands that wait, and entries on their way to a majority.
     pub(crate) fn pending(&self) -> usize {
         let queue = self.queue();
-        queue.waiting.len() + queue.flying
+        queue.commands + queue.flying
     }
 
     /// Refuses commands from now on; those that wait are answered with `Draining`.
     pub(crate) fn close(&self) {
         let mut queue = self.queue();
         queue.closed = true;
-        (queue.publishes, queue.packable) = (0, 0);
+        (queue.commands, queue.publishes, queue.packable) = (0, 0, 0);
         let waiting: Vec<_> = queue.waiting.drain(..).collect();
         self.tell_more(&queue);
         drop(queue);
@@ -212,29 +212,22 @@ impl Packer {
         }
     }
 
-    /// The next commands that fit one entry, which is in flight from now on; empty when none should be proposed.
+    /// The next packets that fit one entry, which is in flight from now on; empty when none should be proposed.
     fn take(&self) -> Vec<Waiting> {
         let mut queue = self.queue();
         if !queue.is_worth_an_entry() {
             return Vec::new();
         }
-        let (mut publishes, mut bytes, mut count) = (0, 0, 0);
-        for waiting in &queue.waiting {
-            let more = (publishes + waiting.publishes, bytes + waiting.command.len());
-            let fits = more.0 <= limits::PACK_PUBLISHES_MAX && more.1 <= limits::PACK_BYTES_MAX;
-            if count > 0 && !fits {
-                break;
-            }
-            (publishes, bytes) = more;
-            count += 1;
-        }
-        queue.publishes -= publishes;
-        queue.packable -= bytes;
+        let mut size = Size::default();
+        let waiting = queue.waiting.iter();
+        let count = waiting.take_while(|it| size.grow(it.packet.size)).count();
         if count > 0 {
             queue.flying += 1;
             queue.returning.go_without();
         }
-        queue.waiting.drain(..count).collect()
+        let packed: Vec<_> = queue.waiting.drain(..count).collect();
+        packed.iter().for_each(|it| queue.leave(&it.packet));
+        packed
     }
 
     /// An entry with commands of `bytes` is in flight no more, and the publishers of so many were `answered`.
@@ -242,7 +235,7 @@ impl Packer {
         let mut queue = self.queue();
         queue.bytes = queue.bytes.saturating_sub(bytes);
         queue.flying -= 1;
-        let waiting = queue.waiting.len();
+        let waiting = queue.commands;
         if queue.flying == 0 {
             queue.returning.answered(answered, waiting);
         }
@@ -278,7 +271,7 @@ impl Packer {
                 continue;
             }
             let flying = Flying {
-                bytes: packed.iter().map(Waiting::cost).sum(),
+                bytes: packed.iter().map(|it| it.packet.cost()).sum(),
                 answered: 0,
                 packed,
                 packer: Arc::clone(&self),
@@ -300,10 +293,7 @@ async fn propose(flying: Flying, group: &Group, time: &ShardTime) {
         }
         Ok(time) => time,
     };
-    let commands: Vec<_> = (flying.packed.iter())
-        .map(|one| one.command.clone())
-        .collect();
-    let entry = codec::encode_entry(time, &commands);
+    let entry = codec::encode_entry_of(time, flying.commands());
     // Planted: see docs/internals/planted-bugs.md.
     #[cfg(halley_bug = "fanout_before_commit")]
     group.machine.apply(entry.clone());
@@ -321,6 +311,10 @@ struct Flying {
 }
 
 impl Flying {
+    fn commands(&self) -> impl Iterator<Item = &Bytes> + Clone {
+        self.packed.iter().flat_map(|it| it.packet.commands.iter())
+    }
+
     fn fail(mut self, outcome: &Outcome) {
         for waiting in mem::take(&mut self.packed) {
             waiting.end(outcome.clone());
@@ -328,13 +322,15 @@ impl Flying {
         self.failed.increment(1);
     }
 
-    /// Ends each command with its own reply.
+    /// Ends each packet with the replies of its commands.
     fn answer(mut self, answer: Result<Answer, Unanswered>) {
         match answer {
-            Ok(Answer::Shard(replies)) if replies.len() == self.packed.len() => {
+            Ok(Answer::Shard(replies)) if replies.len() == self.commands().count() => {
                 self.answered = replies.len();
-                for (waiting, reply) in mem::take(&mut self.packed).into_iter().zip(replies) {
-                    waiting.end(Outcome::Reply(reply));
+                let mut replies = replies.into_iter();
+                for waiting in mem::take(&mut self.packed) {
+                    let own = replies.by_ref().take(waiting.packet.commands.len());
+                    waiting.end(Outcome::Replies(own.collect()));
                 }
             }
             Ok(_) => self.fail(&Outcome::Unanswered(Unanswered::Unknown)),
@@ -358,6 +354,10 @@ mod tests {
 
     use super::*;
 
+    fn tick() -> Packet {
+        Packet::of(codec::encode_command(&Command::Tick))
+    }
+
     /// What goes beside so many entries in flight.
     fn take(packer: &Packer, flying: usize) -> Vec<Waiting> {
         packer.queue().flying = flying;
@@ -370,7 +370,7 @@ mod tests {
         let take = |flying| take(&packer, flying);
         let push = |count: usize| {
             for _ in 0..count {
-                let _outcome = packer.push(codec::encode_command(&Command::Tick));
+                packer.push_own(&Command::Tick);
             }
         };
         push(1);
@@ -391,11 +391,7 @@ mod tests {
     #[test]
     fn what_is_not_on_its_way_can_be_withdrawn() {
         let packer = Packer::new(Arc::default());
-        let push = || {
-            packer
-                .push(codec::encode_command(&Command::Tick))
-                .expect("room")
-        };
+        let push = || packer.push(tick()).expect("room");
         let (first, _) = push();
         assert_eq!(take(&packer, 0).len(), 1);
         let (second, _) = push();
@@ -406,7 +402,7 @@ mod tests {
             taken.iter().map(|it| it.number).collect::<Vec<_>>(),
             [third]
         );
-        packer.land(cost(&taken[0].command) * 2, 0);
+        packer.land(taken[0].packet.cost() * 2, 0);
         let queue = packer.queue();
         assert_eq!((queue.bytes, queue.publishes, queue.packable), (0, 0, 0));
     }
@@ -415,7 +411,7 @@ mod tests {
     fn who_finds_no_room_may_try_again_at_once() {
         let packer = Packer::new(Arc::default());
         packer.queue().bytes = limits::PROPOSALS_BYTES_MAX;
-        let refused = packer.push(codec::encode_command(&Command::Tick));
+        let refused = packer.push(tick());
         assert!(refused.is_err_and(|error| error.is_of_the_moment()));
     }
 
@@ -441,7 +437,7 @@ mod tests {
             stamp,
             publications: vec![publication],
         });
-        let push = || drop(packer.push(command.clone()));
+        let push = || drop(packer.push(Packet::of(command.clone())));
         (0..3).for_each(|_| push());
         assert!(take(&packer, 1).is_empty());
         push();

@@ -151,6 +151,16 @@ impl ShardLog for Replica {
         Box::pin(self.node.submit(shard, command, deadline))
     }
 
+    fn deliver<'a>(
+        &'a self,
+        shard: ShardId,
+        commands: Vec<Bytes>,
+        deadline: Duration,
+        _env: &'a Env,
+    ) -> BoxFuture<'a, Vec<Result<Reply, LogError>>> {
+        Box::pin(self.node.deliver(shard, commands, deadline))
+    }
+
     fn follow(&self, shard: ShardId) -> Box<dyn Following> {
         let shard = self.node.shard(shard);
         shard

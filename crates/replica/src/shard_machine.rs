@@ -4,7 +4,7 @@ use std::{io, sync::Arc};
 
 use bytes::Bytes;
 use halley_log::follow::Source;
-use halley_shard::{Command, Reply, Settings, Shard, codec, level};
+use halley_shard::{Settings, Shard, codec, level};
 
 use crate::{
     malformed::Malformed,
@@ -27,21 +27,11 @@ impl ShardMachine {
 
 impl Machine for ShardMachine {
     fn apply(&self, payload: Bytes) -> Answer {
-        let (time, commands) = match codec::decode_entry(&payload) {
+        let (time, parts) = match codec::read_entry(&payload) {
             Ok(entry) => entry,
             Err(error) => unreachable_entry(&error),
         };
-        let commands = commands.iter().map(|command| {
-            codec::decode_command(command).unwrap_or_else(|error| unreachable_entry(&error))
-        });
-        let commands: Vec<Command> = commands.collect();
-        let replies: Vec<Reply> = self.source.change(|feed| {
-            let replies = commands
-                .into_iter()
-                .map(|command| feed.apply(time, command));
-            replies.collect()
-        });
-        Answer::Shard(replies)
+        Answer::Shard(self.source.change(|feed| feed.apply_entry(time, parts)))
     }
 
     fn is_read(&self) -> bool {

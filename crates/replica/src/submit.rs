@@ -1,7 +1,10 @@
-//! Commands on their way to a leader on another node: one ordered stream per peer, both ends.
+//! Commands on their way to a leader on another node: one ordered stream per peer. [`taking`] is its other end.
 //!
 //! Invariant: commands reach the leader in the order in which they were sent; one whose stream broke is
 //! unknown, never "not stored".
+
+mod awaited;
+mod taking;
 
 use std::{
     collections::BTreeMap,
@@ -11,25 +14,26 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::{
-    FutureExt as _, StreamExt as _,
-    stream::{self, BoxStream, FuturesUnordered},
+    StreamExt as _,
+    stream::{self, BoxStream},
 };
 use halley_env::{Env, Task};
 use halley_log::LogError;
-use halley_shard::codec;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
-    PeerError, Stream,
+    PeerError,
     asker::Asker,
     group::Unanswered,
     identity::NodeId,
-    limits,
     packer::Outcome,
+    packet::{Packet, Size},
     peers::Lane,
-    question::{Fate, LaneHead, Outcomes, Submission, Submissions, Submitted},
+    question::{LaneHead, Outcomes, Submission, Submissions},
     raft::message,
 };
+use awaited::{Awaited, Sent};
+pub(crate) use taking::{Taken, submit_lane};
 
 /// The ways to all leaders there may be.
 pub(crate) struct Submitter {
@@ -40,18 +44,24 @@ pub(crate) struct Submitter {
 
 /// One open stream, and the task that reads its answers.
 struct SubmitLane {
-    up: mpsc::UnboundedSender<Submission>,
+    up: mpsc::UnboundedSender<Sending>,
     waiting: Arc<Mutex<Awaited>>,
     _reader: Task,
 }
 
-#[derive(Default)]
-struct Awaited {
-    next: u64,
-    by_id: BTreeMap<u64, (u64, oneshot::Sender<Outcome>)>,
-    /// Of the commands that have no outcome yet.
-    bytes: u64,
-    ended: bool,
+/// A packet on its way into the stream.
+struct Sending {
+    /// The id of its first command.
+    first: u64,
+    group: u16,
+    packet: Packet,
+}
+
+/// What waits for the stream.
+struct Queued {
+    packets: mpsc::UnboundedReceiver<Sending>,
+    /// It did not fit the last message.
+    held: Option<Sending>,
 }
 
 impl fmt::Debug for Submitter {
@@ -75,7 +85,7 @@ impl Submitter {
         }
     }
 
-    /// Sends `command` to `to`, in order of the calls. The receiver has its outcome, or is closed when it may have been
+    /// Sends `packet` to `to`, in order of the calls. The receiver has its outcome, or is closed when it may have been
     /// stored.
     ///
     /// # Errors
@@ -84,7 +94,7 @@ impl Submitter {
         &self,
         to: NodeId,
         group: u16,
-        command: Bytes,
+        packet: Packet,
     ) -> Result<oneshot::Receiver<Outcome>, Option<LogError>> {
         let address = self.asker.address(to).ok_or(None)?;
         let mut lanes = self
@@ -98,34 +108,19 @@ impl Submitter {
             lanes.remove(&to);
         }
         let lane = lanes.entry(to).or_insert_with(|| self.open(to, address));
-        let (answer, outcome) = oneshot::channel();
-        let id = {
+        let (first, outcome) = {
             let mut waiting = awaited(&lane.waiting);
             if waiting.ended {
                 return Err(None);
             }
-            let length = u64::try_from(command.len()).expect("a length fits");
-            let cost = length + limits::PROPOSAL_OVERHEAD_BYTES;
-            if waiting.bytes + cost > limits::SUBMITTED_BYTES_MAX {
-                return Err(Some(LogError::Overloaded {
-                    what: "requests in flight",
-                    value: waiting.bytes,
-                    limit: limits::SUBMITTED_BYTES_MAX,
-                }));
-            }
-            waiting.next += 1;
-            waiting.bytes += cost;
-            let id = waiting.next;
-            waiting.by_id.insert(id, (cost, answer));
-            id
-        };
-        let submission = Submission {
-            id,
-            group: u32::from(group),
-            command,
+            waiting.add(&packet)?
         };
         // A reader that has ended closes what is awaited.
-        let _ended = lane.up.send(submission);
+        let _ended = lane.up.send(Sending {
+            first,
+            group,
+            packet,
+        });
         Ok(outcome)
     }
 
@@ -136,7 +131,11 @@ impl Submitter {
             to: to.get(),
             ..LaneHead::default()
         };
-        let (up, queued) = mpsc::unbounded_channel();
+        let (up, packets) = mpsc::unbounded_channel();
+        let queued = Queued {
+            packets,
+            held: None,
+        };
         let first = stream::iter([message::encode(&head)]);
         let rest = stream::unfold(queued, async |mut queued| {
             let submissions = waiting_in(&mut queued).await?;
@@ -179,136 +178,45 @@ async fn read(
                 let Ok(said) = message::decode::<Outcomes>("outcomes", bytes) else {
                     break;
                 };
-                let answered = waiting_for(&waiting, said.outcomes);
-                for (awaiting, fate) in answered {
-                    let _gone = awaiting.send(outcome(fate));
-                }
+                let answered: Vec<_> = {
+                    let mut waiting = awaited(&waiting);
+                    let each = said.outcomes.into_iter();
+                    each.filter_map(|one| waiting.note(one)).collect()
+                };
+                answered.into_iter().for_each(Sent::answer);
             }
             false
         }
         Err(PeerError::Unreachable(_)) => true,
         Err(PeerError::NoAnswer(_)) => false,
     };
-    let left = {
-        let mut waiting = awaited(&waiting);
-        waiting.ended = true;
-        std::mem::take(&mut waiting.by_id)
-    };
+    let left = awaited(&waiting).end();
     if never_sent {
-        for (_, (_, awaiting)) in left {
-            let _gone = awaiting.send(Outcome::Unanswered(Unanswered::Elsewhere(None)));
+        for sent in left {
+            let _gone = sent
+                .answer
+                .send(Outcome::Unanswered(Unanswered::Elsewhere(None)));
         }
     }
 }
 
-/// The oldest that wait to be sent, as many as make a message; `None` once nobody sends any more.
-async fn waiting_in(queued: &mut mpsc::UnboundedReceiver<Submission>) -> Option<Submissions> {
-    let mut submissions = vec![queued.recv().await?];
-    let mut bytes = submissions[0].command.len();
-    while submissions.len() < limits::PACK_PUBLISHES_MAX && bytes < limits::PACK_BYTES_MAX {
-        let Ok(next) = queued.try_recv() else { break };
-        bytes += next.command.len();
-        submissions.push(next);
+/// The oldest that wait to be sent, as many as fit one entry: so its leader takes each packet as a whole. `None` once nobody sends
+/// any more.
+async fn waiting_in(queued: &mut Queued) -> Option<Submissions> {
+    let mut next = match queued.held.take() {
+        Some(held) => Some(held),
+        None => Some(queued.packets.recv().await?),
+    };
+    let (mut submissions, mut size) = (Vec::new(), Size::default());
+    while let Some(sending) = next.take_if(|sending| size.grow(sending.packet.size)) {
+        let each = (sending.first..).zip(sending.packet.commands.iter());
+        submissions.extend(each.map(|(id, command)| Submission {
+            id,
+            group: u32::from(sending.group),
+            command: command.clone(),
+        }));
+        next = queued.packets.try_recv().ok();
     }
+    queued.held = next;
     Some(Submissions { submissions })
-}
-
-/// Those who wait for these outcomes, each with its own.
-fn waiting_for(
-    waiting: &Mutex<Awaited>,
-    outcomes: Vec<Submitted>,
-) -> Vec<(oneshot::Sender<Outcome>, Option<Fate>)> {
-    let mut waiting = awaited(waiting);
-    let mut answered = Vec::with_capacity(outcomes.len());
-    for submitted in outcomes {
-        if let Some((cost, awaiting)) = waiting.by_id.remove(&submitted.id) {
-            waiting.bytes -= cost;
-            answered.push((awaiting, submitted.fate));
-        }
-    }
-    answered
-}
-
-fn outcome(fate: Option<Fate>) -> Outcome {
-    match fate {
-        Some(Fate::Reply(bytes)) => match codec::decode_reply(&bytes) {
-            Ok(reply) => Outcome::Reply(reply),
-            Err(_) => Outcome::Unanswered(Unanswered::Unknown),
-        },
-        Some(Fate::Elsewhere(leader)) => {
-            Outcome::Unanswered(Unanswered::Elsewhere(NodeId::new(leader)))
-        }
-        Some(Fate::Failed(bytes)) => match LogError::decode(&bytes) {
-            Ok(error) => Outcome::Failed(error),
-            Err(_) => Outcome::Unanswered(Unanswered::Unknown),
-        },
-        Some(Fate::Unknown(())) | None => Outcome::Unanswered(Unanswered::Unknown),
-    }
-}
-
-fn fate(outcome: Outcome) -> Fate {
-    match outcome {
-        Outcome::Reply(reply) => Fate::Reply(codec::encode_reply(&reply)),
-        Outcome::Failed(error) => Fate::Failed(error.encode()),
-        Outcome::Unanswered(Unanswered::Elsewhere(leader)) => {
-            Fate::Elsewhere(leader.map_or(0, |leader| leader.get()))
-        }
-        Outcome::Unanswered(Unanswered::Unknown) => Fate::Unknown(()),
-    }
-}
-
-/// What a leader does with one submission: refused at once, or its outcome to come.
-pub(crate) type Taken = Result<oneshot::Receiver<Outcome>, Outcome>;
-
-/// The leader's end: hands submissions to `take` in their order, and answers each as soon as it can.
-pub(crate) fn submit_lane(
-    up: Stream,
-    take: impl Fn(u16, Bytes) -> Taken + Send + 'static,
-) -> BoxStream<'static, Bytes> {
-    let state = (up, take, FuturesUnordered::new(), true);
-    let answers = stream::unfold(state, async |(mut up, take, mut flying, mut open)| {
-        let mut outcomes = Vec::new();
-        while outcomes.is_empty() {
-            tokio::select! {
-                biased;
-                Some(first) = flying.next(), if !flying.is_empty() => {
-                    outcomes.push(first);
-                    // An entry's commands have their outcomes together.
-                    while outcomes.len() < limits::PACK_PUBLISHES_MAX
-                        && let Some(Some(next)) = flying.next().now_or_never()
-                    {
-                        outcomes.push(next);
-                    }
-                }
-                message = up.next(), if open => {
-                    let submissions = message
-                        .and_then(Result::ok)
-                        .and_then(|bytes| message::decode::<Submissions>("submissions", bytes).ok());
-                    let Some(Submissions { submissions }) = submissions else {
-                        open = false;
-                        continue;
-                    };
-                    for Submission { id, group, command } in submissions {
-                        match take(u16::try_from(group).unwrap_or(u16::MAX), command) {
-                            Err(refused) => outcomes.push(Submitted { id, fate: Some(fate(refused)) }),
-                            Ok(outcome) => flying.push(submitted(id, outcome)),
-                        }
-                    }
-                }
-                else => return None,
-            }
-        }
-        let answer = message::encode(&Outcomes { outcomes });
-        Some((answer, (up, take, flying, open)))
-    });
-    answers.boxed()
-}
-
-async fn submitted(id: u64, outcome: oneshot::Receiver<Outcome>) -> Submitted {
-    let unknown = Outcome::Unanswered(Unanswered::Unknown);
-    let fate = fate(outcome.await.unwrap_or(unknown));
-    Submitted {
-        id,
-        fate: Some(fate),
-    }
 }

@@ -7,6 +7,7 @@ mod follow;
 mod held_back;
 mod identity;
 mod listener;
+mod packets;
 mod peers;
 mod publish;
 mod read;
@@ -69,9 +70,19 @@ impl Node {
         admin: Option<Arc<dyn ClusterAdmin>>,
         config: GrpcConfig,
     ) -> Self {
+        let publisher = Publisher::new(Arc::clone(&seam), Env::system());
+        Self::publishing_by(publisher, seam, log, admin, config).await
+    }
+
+    async fn publishing_by(
+        publisher: Publisher,
+        seam: Arc<dyn ShardLog>,
+        log: Arc<MemoryLog>,
+        admin: Option<Arc<dyn ClusterAdmin>>,
+        config: GrpcConfig,
+    ) -> Self {
         let env = Env::system();
-        let hub = Hub::start(Arc::clone(&seam), env.clone(), HubConfig::default());
-        let publisher = Publisher::new(seam, env.clone());
+        let hub = Hub::start(seam, env.clone(), HubConfig::default());
         let listener = listener().await;
         let server = GrpcServer::start(listener, hub.clone(), publisher, admin, config, env);
         let client = connect(&server);

@@ -179,6 +179,15 @@ impl<T: Clone> Ordered<T> {
 
     /// Puts an entry in the place of the one with its number.
     pub(crate) fn insert(&mut self, key: u64, value: T) {
+        // Mostly it comes behind all others, where there is room.
+        if let Some(chunk) = self.chunks.values_mut().next_back()
+            && chunk.len() < CHUNK
+            && chunk.back().is_some_and(|(last, _)| *last < key)
+        {
+            Arc::make_mut(chunk).push_back((key, value));
+            self.len += 1;
+            return;
+        }
         let Some(first) = self.chunk_of(key) else {
             // Below everything: a chunk of its own, merged with nothing; numbers rise nearly always.
             self.chunks.insert(key, chunk_with(key, value));

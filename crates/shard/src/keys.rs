@@ -8,10 +8,11 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::{
-    ChannelName, ClientAddress, Content, IdempotencyKey, Published, Refusal, Shares, Time,
+    ChannelName, ClientAddress, IdempotencyKey, Published, Refusal, Shares, Time,
     cow::{Keyed, Ordered, Table},
     dedupe::is_old,
     limits,
+    offer::Offer,
     usage::Usage,
 };
 
@@ -94,14 +95,14 @@ impl Keys {
     pub(crate) fn find(
         &self,
         id: &KeyId,
-        content: &Content,
+        offer: &Offer<'_>,
         now: Time,
     ) -> Result<Option<Published>, Refusal> {
         let known = self.all.get(id.hash(), id);
         let Some(known) = known.filter(|known| !is_old(known.published.time, now)) else {
             return Ok(None);
         };
-        if known.fingerprint != fingerprint(content) {
+        if known.fingerprint != fingerprint(offer) {
             return Err(Refusal::KeyConflict {
                 offset: known.published.offset,
             });
@@ -148,10 +149,10 @@ impl Keys {
         &mut self,
         client: ClientAddress,
         id: KeyId,
-        content: &Content,
+        offer: &Offer<'_>,
         published: Published,
     ) {
-        self.put(client, id, fingerprint(content), published);
+        self.put(client, id, fingerprint(offer), published);
     }
 
     pub(crate) fn put(
@@ -210,19 +211,19 @@ impl Keys {
 }
 
 /// What must be the same where a key comes again: data bytes, content type, type, id, headers.
-fn fingerprint(content: &Content) -> u128 {
+fn fingerprint(offer: &Offer<'_>) -> u128 {
     let mut hasher = Xxh3::new();
     let mut part = |bytes: &[u8]| {
         hasher.update(&(bytes.len() as u64).to_le_bytes());
         hasher.update(bytes);
     };
-    part(&content.data);
-    part(content.content_type.as_bytes());
-    for text in [&content.event_type, &content.id] {
+    part(offer.data);
+    part(offer.content_type.as_bytes());
+    for text in [offer.event_type, offer.id] {
         part(&[u8::from(text.is_some())]);
-        part(text.as_deref().unwrap_or_default().as_bytes());
+        part(text.unwrap_or_default().as_bytes());
     }
-    for (name, value) in &content.headers {
+    for (name, value) in &offer.headers {
         part(name.as_bytes());
         part(value.as_bytes());
     }

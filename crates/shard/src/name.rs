@@ -83,9 +83,19 @@ impl ChannelName {
     ///
     /// The first rule that `text` breaks; a text that is too long is not looked at any further.
     pub fn parse(text: &str) -> Result<Self, NameError> {
+        Self::check(text)?;
+        Ok(Self::of_checked(text))
+    }
+
+    /// Whether `text` is a name.
+    pub(crate) fn check(text: &str) -> Result<(), NameError> {
         check_size(text)?;
-        check_path(text)?;
-        Ok(Self(text.into()))
+        check_path(text)
+    }
+
+    /// The name that `text` was found to be.
+    pub(crate) fn of_checked(text: &str) -> Self {
+        Self(text.into())
     }
 
     /// The name.
@@ -97,8 +107,13 @@ impl ChannelName {
     /// xxh3-64 of the name: names its shard.
     #[must_use]
     pub fn hash64(&self) -> u64 {
-        xxh3_64(self.0.as_bytes())
+        hash_of(&self.0)
     }
+}
+
+/// [`ChannelName::hash64`] of the name `text`.
+pub(crate) fn hash_of(text: &str) -> u64 {
+    xxh3_64(text.as_bytes())
 }
 
 /// Bounds of a name or pattern.
@@ -122,11 +137,11 @@ pub(crate) fn check_path(path: &str) -> Result<(), NameError> {
     if !is_simple(path) {
         check_parts(path)?;
     }
-    let first = path.split('/').nth(1);
-    match RESERVED
-        .into_iter()
-        .find(|reserved| first == Some(reserved))
-    {
+    let is_first = |reserved: &&str| {
+        let rest = path.get(1..).and_then(|path| path.strip_prefix(*reserved));
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    };
+    match RESERVED.into_iter().find(is_first) {
         Some(first) => Err(NameError::Reserved { first }),
         None => Ok(()),
     }

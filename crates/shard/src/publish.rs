@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use crate::{
-    Change, ChannelName, ClientAddress, Content, Event, Floor, Lookup, Offset, Publication,
-    Published, Refusal, Reply, Shard, keys::KeyId, state::News, trim::surplus,
+    Change, ChannelName, ClientAddress, Event, Floor, Lookup, Offset, Published, Refusal, Reply,
+    Shard, event::Place, keys::KeyId, offer::Offer, state::News, trim::surplus,
 };
 
 impl Shard {
@@ -12,65 +12,63 @@ impl Shard {
     pub(crate) fn publish(
         &mut self,
         client: ClientAddress,
-        publications: Vec<Publication>,
+        offers: &[Offer<'_>],
         news: &mut News,
     ) -> Reply {
-        let mut failed: BTreeSet<ChannelName> = BTreeSet::new();
-        let mut results = Vec::with_capacity(publications.len());
-        for publication in publications {
-            if failed.contains(&publication.channel) {
-                results.push(Err(Refusal::Aborted));
-                continue;
+        let mut failed = BTreeSet::new();
+        let results = offers.iter().map(|offer| {
+            if failed.contains(offer.channel) {
+                return Err(Refusal::Aborted);
             }
-            let channel = publication.channel.clone();
-            let result = self.publish_one(client, publication, news);
+            let result = self.publish_one(client, offer, news);
             if result.is_err() {
-                failed.insert(channel);
+                failed.insert(offer.channel);
             }
-            results.push(result);
-        }
-        Reply::Published(results)
+            result
+        });
+        Reply::Published(results.collect())
     }
 
     fn publish_one(
         &mut self,
         client: ClientAddress,
-        publication: Publication,
+        offer: &Offer<'_>,
         news: &mut News,
     ) -> Result<Published, Refusal> {
-        let Publication {
-            channel,
-            content,
-            key,
-        } = publication;
-        let Some(key) = key else {
-            return Ok(self.append(&channel, &content, news));
+        let Some(key) = offer.owned_key() else {
+            return Ok(self.append(offer, news));
         };
-        let id = KeyId::new(key, channel.clone());
-        if let Some(published) = self.keys.find(&id, &content, self.now())? {
+        let id = KeyId::new(key, offer.name());
+        if let Some(published) = self.keys.find(&id, offer, self.now())? {
             return Ok(published);
         }
         self.keys.room_for(client, &id, &self.shares)?;
-        let published = self.append(&channel, &content, news);
-        self.keys.remember(client, id, &content, published);
+        let published = self.append(offer, news);
+        self.keys.remember(client, id, offer, published);
         Ok(published)
     }
 
-    fn append(&mut self, channel: &ChannelName, content: &Content, news: &mut News) -> Published {
-        let (channel, offset, first) = self.place(channel, news);
+    fn append(&mut self, offer: &Offer<'_>, news: &mut News) -> Published {
+        let (channel, offset, first) = self.place(offer, news);
         let recreated = first && offset > Offset::new(1);
         if recreated {
             // The mark of a name used again stands right before its first event.
             self.take_revision();
         }
         let (revision, time) = (self.take_revision(), self.now());
-        let event = Event::new(channel.clone(), offset, revision, time, recreated, content);
-        let event = Arc::new(event);
         let retention = self.settings.retention(&channel);
+        let place = Place {
+            channel,
+            offset,
+            revision,
+            time,
+            recreated,
+        };
+        let event = Arc::new(Event::at(place, offer.said()));
         let window = self.windows.push(Arc::clone(&event));
-        let surplus = surplus(window, retention);
+        let surplus = surplus(window, retention).map(|floor| (event.channel().clone(), floor));
         news.0.push(Change::Event(event));
-        if let Some(floor) = surplus {
+        if let Some((channel, floor)) = surplus {
             self.raise(&channel, floor, news);
         }
         self.bound_bytes(news);
@@ -83,14 +81,15 @@ impl Shard {
     }
 
     /// The channel's own name, the offset of its next event, and whether the channel begins with it.
-    fn place(&mut self, channel: &ChannelName, news: &mut News) -> (ChannelName, Offset, bool) {
-        if let Some((name, window)) = self.windows.window_of(channel) {
+    fn place(&mut self, offer: &Offer<'_>, news: &mut News) -> (ChannelName, Offset, bool) {
+        if let Some((name, window)) = self.windows.window_of(offer.channel) {
             if window.oldest().is_none() {
                 self.empties.remove(window.floor().revision.get());
             }
             return (name.clone(), window.next_offset(), false);
         }
-        let floor = match self.windows.lookup(channel) {
+        let channel = offer.name();
+        let floor = match self.windows.lookup(&channel) {
             Lookup::Tombstone(floor) => floor,
             _ => Floor {
                 offset: self.windows.forgotten().offset,
@@ -103,6 +102,6 @@ impl Shard {
             channel: channel.clone(),
             floor,
         });
-        (channel.clone(), floor.offset.next(), true)
+        (channel, floor.offset.next(), true)
     }
 }

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use crate::{
     Change, Changes, ChannelInfo, ChannelName, ChannelPage, ChannelPattern, ClientAddress, Command,
-    Event, Publication, Reply, Revision, Settings, Shares, Stamp, Time, Window, Windows,
-    cow::Ordered, dedupe::Producers, forget::Graves, keys::Keys, level, sessions::Sessions,
-    trim::Expiry,
+    Event, Publication, Publishes, Reply, Revision, Settings, Shares, Stamp, Time, Window, Windows,
+    cow::Ordered, dedupe::Producers, forget::Graves, keys::Keys, level, offer::Offer,
+    sessions::Sessions, trim::Expiry,
 };
 
 /// The state of one shard. Cloning freezes a view: everything large is shared until it is written.
@@ -67,20 +67,18 @@ impl Shard {
 
     /// Applies one command, stamped `now` by its proposer; time never goes back whatever `now` is.
     pub fn apply(&mut self, now: Time, command: Command) -> Applied {
-        let time = self.time.max(now);
-        self.sessions.pass(time.get() - self.time.get());
-        self.time = time;
+        self.pass(now);
         let mut news = News::default();
         let reply = match command {
             Command::Publish {
                 stamp,
                 publications,
-            } => self.publish_once(ClientAddress::UNKNOWN, stamp, publications, &mut news),
+            } => self.publish_owned(ClientAddress::UNKNOWN, stamp, &publications, &mut news),
             Command::PublishFrom {
                 client,
                 stamp,
                 publications,
-            } => self.publish_once(client, stamp, publications, &mut news),
+            } => self.publish_owned(client, stamp, &publications, &mut news),
             Command::Delete { stamp, channel } => {
                 self.once(ClientAddress::UNKNOWN, stamp, |shard| {
                     shard.delete(&channel, &mut news)
@@ -126,10 +124,39 @@ impl Shard {
         };
         Applied {
             reply,
-            changes: Changes {
-                through: self.windows.head(),
-                list: news.0,
-            },
+            changes: self.changes(news),
+        }
+    }
+
+    /// Does what [`Shard::apply`] does with each of these commands in turn: their replies, and the news of all.
+    pub fn apply_publishes(
+        &mut self,
+        now: Time,
+        publishes: &Publishes<'_>,
+    ) -> (Vec<Reply>, Changes) {
+        self.pass(now);
+        let mut offers = &publishes.offers[..];
+        let mut news = News(Vec::with_capacity(offers.len()));
+        let replies = publishes.heads.iter().map(|head| {
+            let own = offers
+                .split_off(..head.count)
+                .expect("as many as were read");
+            let client = head.client.unwrap_or(ClientAddress::UNKNOWN);
+            self.publish_once(client, head.stamp, own, &mut news)
+        });
+        (replies.collect(), self.changes(news))
+    }
+
+    fn pass(&mut self, now: Time) {
+        let time = self.time.max(now);
+        self.sessions.pass(time.get() - self.time.get());
+        self.time = time;
+    }
+
+    fn changes(&self, news: News) -> Changes {
+        Changes {
+            through: self.windows.head(),
+            list: news.0,
         }
     }
 
@@ -140,12 +167,23 @@ impl Shard {
         self.level = self.level.max(level);
     }
 
+    fn publish_owned(
+        &mut self,
+        client: ClientAddress,
+        stamp: Stamp,
+        publications: &[Publication],
+        news: &mut News,
+    ) -> Reply {
+        let offers: Vec<_> = publications.iter().map(Offer::of).collect();
+        self.publish_once(client, stamp, &offers, news)
+    }
+
     /// Below [`level::SHARES`] everybody shares one memory.
     fn publish_once(
         &mut self,
         client: ClientAddress,
         stamp: Stamp,
-        publications: Vec<Publication>,
+        offers: &[Offer<'_>],
         news: &mut News,
     ) -> Reply {
         let client = if self.level < level::SHARES {
@@ -153,9 +191,7 @@ impl Shard {
         } else {
             client
         };
-        self.once(client, stamp, |shard| {
-            shard.publish(client, publications, news)
-        })
+        self.once(client, stamp, |shard| shard.publish(client, offers, news))
     }
 
     /// The feature level that is switched on.

@@ -14,6 +14,7 @@ use crate::{
     Change, Changes, ChannelName, ChannelPattern, Event, Floor, Forgotten, Interest, Retained,
     Revision, Window,
     cow::{Keyed, Ordered, Table},
+    name::hash_of,
 };
 
 /// Windows by channel, their events in revision order, and what is known of channels without a window.
@@ -70,12 +71,12 @@ pub(crate) struct Entry<E> {
 }
 
 impl<E> Keyed for Arc<Entry<E>> {
-    type Key = ChannelName;
+    type Key = str;
     fn hash(&self) -> u64 {
         self.name.hash64()
     }
-    fn key(&self) -> &ChannelName {
-        &self.name
+    fn key(&self) -> &str {
+        self.name.as_str()
     }
 }
 
@@ -162,13 +163,13 @@ impl<E: Retained> Windows<E> {
 
     pub(crate) fn window(&self, name: &ChannelName) -> Option<&Window<E>> {
         self.channels
-            .get(name.hash64(), name)
+            .get(name.hash64(), name.as_str())
             .map(|entry| &entry.window)
     }
 
     /// The same with the name that the channel keeps: whatever is kept beside it shares it.
-    pub(crate) fn window_of(&self, name: &ChannelName) -> Option<(&ChannelName, &Window<E>)> {
-        let entry = self.channels.get(name.hash64(), name)?;
+    pub(crate) fn window_of(&self, name: &str) -> Option<(&ChannelName, &Window<E>)> {
+        let entry = self.channels.get(hash_of(name), name)?;
         Some((&entry.name, &entry.window))
     }
 
@@ -216,7 +217,7 @@ impl<E: Retained> Windows<E> {
         interest: &'a Interest,
     ) -> impl Iterator<Item = (&'a ChannelName, &'a Window<E>)> {
         let (one, many) = match interest {
-            Interest::Channel(name) => (self.channels.get(name.hash64(), name), None),
+            Interest::Channel(name) => (self.channels.get(name.hash64(), name.as_str()), None),
             Interest::Pattern(pattern) => (None, Some(pattern)),
         };
         let many = many.into_iter().flat_map(|pattern: &ChannelPattern| {
@@ -421,13 +422,13 @@ impl<E: Retained> Windows<E> {
 
     /// Appends an event to its channel, which has a window; that window.
     pub(crate) fn push(&mut self, held: E) -> &Window<E> {
-        let name = held.event().channel().clone();
+        let name = held.event().channel();
         self.bytes += held.event().retained_bytes() as u64;
         self.index
             .insert(held.event().revision().get(), held.clone());
         let entry = self
             .channels
-            .get_mut(name.hash64(), &name)
+            .get_mut(name.hash64(), name.as_str())
             .expect("a window to append to");
         let entry = Arc::make_mut(entry);
         entry.window.push(held);
@@ -467,7 +468,7 @@ impl<E: Retained> Windows<E> {
 
     /// Drops a channel's events up to `floor`; whether none is left.
     pub(crate) fn trim(&mut self, channel: &ChannelName, floor: Floor) -> bool {
-        let Some(entry) = self.channels.get_mut(channel.hash64(), channel) else {
+        let Some(entry) = self.channels.get_mut(channel.hash64(), channel.as_str()) else {
             return false;
         };
         let window = &mut Arc::make_mut(entry).window;
@@ -492,7 +493,7 @@ impl<E: Retained> Windows<E> {
 
     /// Drops a channel's window, leaving nothing behind; what it would leave as a tombstone.
     pub fn close(&mut self, channel: &ChannelName) -> Option<Floor> {
-        let entry = self.channels.remove(channel.hash64(), channel)?;
+        let entry = self.channels.remove(channel.hash64(), channel.as_str())?;
         for held in entry.window.events() {
             self.index.remove(held.event().revision().get());
         }

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use halley_shard::{ChannelName, Event, Item, Next, Offset, Revision, ShardId};
+use halley_shard::{ChannelName, Event, Item, Next, Offset, Reply, Revision, ShardId};
 
 use super::{ALL, PATIENCE, Subject, name, pattern};
 use crate::{HistoryStart, LogError, ReadAnswer, ReadQuery};
@@ -113,6 +113,29 @@ pub(super) async fn remembers_what_it_answered(subject: &Subject) {
         .texts(&channel, HistoryStart::After(Revision::ZERO))
         .await;
     assert_eq!(all, ["once", "and once more", "later"]);
+}
+
+/// Commands that set out together are each stored once, and each has its own reply.
+pub(super) async fn delivers_many(subject: &Subject) {
+    let channel = name("/many");
+    let shard = subject.shard_of(&channel).await;
+    let texts: Vec<_> = (1..=40).map(|number| number.to_string()).collect();
+    let commands = texts
+        .iter()
+        .map(|text| subject.command(&[(&channel, text)]));
+    let delivering = (subject.log).deliver(shard, commands.collect(), PATIENCE, &subject.env);
+    let replies = subject.within("replies", delivering).await;
+    let start = HistoryStart::After(Revision::ZERO);
+    let stored = subject.texts(&channel, start).await;
+    let placed = replies.iter().map(|reply| match reply {
+        Ok(Reply::Published(results)) => {
+            let offset = results[0].as_ref().expect("nothing is refused").offset;
+            &stored[usize::try_from(offset.get()).expect("there are few") - 1]
+        }
+        other => panic!("a publish was answered with {other:?}"),
+    });
+    assert!(placed.eq(&texts), "{replies:?} of {stored:?}");
+    assert_eq!(stored.len(), texts.len());
 }
 
 /// Bytes that are no command are refused and change nothing.

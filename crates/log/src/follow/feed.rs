@@ -5,7 +5,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use halley_shard::{Change, Changes, Command, Reply, Revision, Shard, Time};
+use halley_shard::{Change, Changes, Command, Reply, Revision, Shard, Time, codec::Part};
 
 use crate::limits;
 
@@ -83,6 +83,24 @@ impl Feed {
             self.push(applied.changes);
         }
         applied.reply
+    }
+
+    /// Applies the commands of an entry that was proposed at `now`, and keeps what they changed; a reply for each.
+    pub fn apply_entry(&mut self, now: Time, parts: Vec<Part<'_>>) -> Vec<Reply> {
+        let mut replies = Vec::new();
+        for part in parts {
+            match part {
+                Part::Other(command) => replies.push(self.apply(now, command)),
+                Part::Publishes(publishes) => {
+                    let (answered, changes) = self.shard.apply_publishes(now, &publishes);
+                    replies.extend(answered);
+                    if !changes.list.is_empty() {
+                        self.push(changes);
+                    }
+                }
+            }
+        }
+        replies
     }
 
     /// Puts another state in place, as after a snapshot: every follower is behind then.

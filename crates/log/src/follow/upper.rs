@@ -105,6 +105,10 @@ impl Transit {
 }
 
 impl Wanted {
+    fn is_empty(&self) -> bool {
+        self.channels.is_empty() && self.patterns.is_empty()
+    }
+
     fn matches(&self, channel: &ChannelName) -> bool {
         self.channels.contains(channel) || ChannelPattern::any_matches(&self.patterns, channel)
     }
@@ -188,9 +192,7 @@ impl Upper {
 
     /// Whether it has any interest.
     pub(super) fn wants_something(&self) -> bool {
-        let Wanted { channels, patterns } = &self.held;
-        let holds = !channels.is_empty() || !patterns.is_empty();
-        holds || self.owes()
+        !self.held.is_empty() || self.owes()
     }
 
     /// Whether something asked for is not held yet.
@@ -245,8 +247,8 @@ impl Upper {
     fn tell_changes(&mut self, feed: &Feed, batch: &mut Batch) -> Result<(), FollowEnd> {
         let entries = feed.since(self.next).ok_or(FollowEnd::Behind)?;
         let mut list = Vec::new();
-        let mut bytes = 0;
-        for changes in entries.take(limits::FOLLOW_SCAN_MAX) {
+        let (mut bytes, mut seen) = (0, 0);
+        for changes in entries {
             for change in &changes.list {
                 if self.wants(change) {
                     bytes += change_bytes(change);
@@ -255,7 +257,8 @@ impl Upper {
             }
             self.next += 1;
             self.position = changes.through;
-            if bytes >= limits::FOLLOW_BATCH_BYTES {
+            seen += changes.list.len().max(1);
+            if bytes >= limits::FOLLOW_BATCH_BYTES || seen >= limits::FOLLOW_SCAN_MAX {
                 break;
             }
         }
@@ -272,6 +275,10 @@ impl Upper {
     fn wants(&mut self, change: &Change) -> bool {
         let (channel, opened) = match change {
             Change::Forgotten(_) => return true,
+            // Without a look at it: by now it is far from the processor.
+            Change::Event(_) if self.held.is_empty() && self.transit.patterns.is_empty() => {
+                return false;
+            }
             Change::Event(event) => (event.channel(), false),
             Change::Opened { channel, .. } => (channel, true),
             Change::Trimmed { channel, .. } | Change::Erased { channel, .. } => (channel, false),

@@ -1,6 +1,6 @@
-//! A command on its way to its shard: which stamp, which bytes, how often.
+//! A command on its way to its shard: which stamp, which bytes, until when.
 //!
-//! Invariant: what is sent again has the same bytes.
+//! Invariant: it is encoded once, so that whatever the log sends again has the same bytes.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use halley_shard::{Command, Refusal, Reply, ShardId, Stamp, codec};
 
 use super::Publisher;
-use crate::{Cluster, LogError, backoff::Backoff, limits};
+use crate::{Cluster, LogError};
 
 /// A command and the way to its shard.
 pub(super) struct Submission {
@@ -34,48 +34,33 @@ impl Publisher {
         }
     }
 
-    /// Has the log take `command`, again and again where that is safe, until the submission ends.
+    /// Has the log take `command`.
     pub(super) async fn submit(
         &self,
         submission: &Submission,
         command: Bytes,
     ) -> Result<Reply, LogError> {
-        let clock = &self.env.clock;
-        let mut backoff = Backoff::new(limits::BACKOFF_LAST);
-        let mut may_be_stored = false;
-        loop {
-            let left = submission.ends.saturating_sub(clock.monotonic());
-            let result = self
-                .log
-                .submit(submission.shard, command.clone(), left)
-                .await;
-            let same_history = self.log.cluster() == Some(submission.cluster);
-            let error = match result {
-                Ok(reply) if same_history => return Ok(reply),
-                // The channel's shard and the reply's revision would be another history's.
-                Ok(_) => return Err(LogError::UnknownOutcome),
-                Err(error) => error,
-            };
-            may_be_stored |= error == LogError::UnknownOutcome;
-            let passing = match error {
-                LogError::UnknownOutcome | LogError::NoLeader { .. } | LogError::Behind { .. } => {
-                    true
-                }
-                LogError::NoMajority { .. }
-                | LogError::Overloaded { .. }
-                | LogError::Unreadable(_)
-                | LogError::Draining => may_be_stored,
-            };
-            let wait = backoff.next(self.env.rng.as_ref());
-            let late = clock.monotonic() + wait >= submission.ends;
-            if late || !passing || !same_history {
-                return Err(if may_be_stored {
-                    LogError::UnknownOutcome
-                } else {
-                    error
-                });
+        let mut replies = self.deliver(submission, vec![command]).await;
+        replies.pop().expect("a result for each command")
+    }
+
+    /// Has the log take `commands`, which sends them again until the submission ends.
+    pub(super) async fn deliver(
+        &self,
+        submission: &Submission,
+        commands: Vec<Bytes>,
+    ) -> Vec<Result<Reply, LogError>> {
+        let left = submission.ends.saturating_sub(self.env.clock.monotonic());
+        let delivering = self
+            .log
+            .deliver(submission.shard, commands, left, &self.env);
+        let mut replies = delivering.await;
+        if self.log.cluster() != Some(submission.cluster) {
+            // The channel's shard and the reply's revision would be another history's.
+            for reply in replies.iter_mut().filter(|reply| reply.is_ok()) {
+                *reply = Err(LogError::UnknownOutcome);
             }
-            clock.sleep(wait).await;
         }
+        replies
     }
 }

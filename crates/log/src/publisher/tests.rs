@@ -2,6 +2,7 @@
 
 use std::{collections::VecDeque, sync::Mutex};
 
+use bytes::Bytes;
 use halley_env::BoxFuture;
 use halley_shard::{ClusterId, Content, Offset, Revision, Settings, ShardCount, Time};
 

@@ -18,6 +18,7 @@ use crate::{
     limits,
     meta::{Meta, MetaCommand, MetaRefusal, MetaReply, Process},
     packer::Outcome,
+    packet::Packet,
     question::{Ask, KnownForm, KnownLast, LaneHead, Question, Said, Say, StartForm},
     raft::{Answer, message},
     submit::{Taken, submit_lane},
@@ -335,8 +336,8 @@ impl Node {
             (Lane::Append | Lane::Snapshot, _) if brim => stream::empty().boxed(),
             // It would fill the disk, be given up, and come again.
             (Lane::Snapshot, _) if self.snapshot_fits(id).is_none() => stream::empty().boxed(),
-            (Lane::Submit, _) => submit_lane(up, move |group, command| {
-                self.take_submission(GroupId(group), command)
+            (Lane::Submit, _) => submit_lane(up, move |group, packet| {
+                self.take_submission(GroupId(group), packet)
             }),
             (Lane::Append, Some(group)) => self.watched(head.from, group.append_lane(&head, up)),
             (Lane::Snapshot, Some(group)) => group.snapshot_lane(head, up),
@@ -344,8 +345,8 @@ impl Node {
         }
     }
 
-    /// Takes a command that another node sent here as to its leader.
-    fn take_submission(&self, group: GroupId, command: Bytes) -> Taken {
+    /// Takes a packet that another node sent here as to its leader.
+    fn take_submission(&self, group: GroupId, packet: Packet) -> Taken {
         let elsewhere = |leader| Err(Outcome::Unanswered(Unanswered::Elsewhere(leader)));
         let shard = self.shards().iter().find(|shard| shard.group.id() == group);
         let Some(shard) = shard else {
@@ -357,7 +358,7 @@ impl Node {
         if self.reach.is_alone(group) {
             return elsewhere(None);
         }
-        let pushed = shard.packer.push(command);
+        let pushed = shard.packer.push(packet);
         pushed.map(|(_, outcome)| outcome).map_err(Outcome::Failed)
     }
 }

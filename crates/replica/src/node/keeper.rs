@@ -10,7 +10,7 @@ use std::{
 };
 
 use halley_log::{settings, shares};
-use halley_shard::{Command, codec, level};
+use halley_shard::{Command, level};
 
 use super::{Node, begin::META, held, space::Asked};
 use crate::{
@@ -120,7 +120,7 @@ impl Node {
     fn keep_shard(&self, shard: &Shard) {
         if let Some(command) = self.due_in(shard) {
             // Nobody waits for it; it is looked at again.
-            let _outcome = shard.packer.push(codec::encode_command(&command));
+            shard.packer.push_own(&command);
         }
     }
 
@@ -128,7 +128,7 @@ impl Node {
     fn catch_up_with_age(&self) {
         for shard in self.shards().iter().filter(|shard| shard.group.leads()) {
             if shard.source.with(|feed| feed.shard().lags()) {
-                let _outcome = shard.packer.push(codec::encode_command(&Command::Tick));
+                shard.packer.push_own(&Command::Tick);
             }
         }
     }

@@ -3,6 +3,7 @@
 //! Invariant: every attempt sends the same bytes; hops are bounded, waiting is bounded by the deadline.
 
 use std::{
+    ops::ControlFlow::{self, Break, Continue},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -11,8 +12,10 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use halley_log::{
     LogError,
+    limits::ROUTE_HOPS_MAX,
     route::{Action, Outcome, Route, Target},
 };
 use halley_shard::{Reply, Revision, ShardId};
@@ -24,6 +27,7 @@ use crate::{
     limits,
     meta::Meta,
     packer,
+    packet::Packet,
     question::{Ask, Say},
     shard::Shard,
 };
@@ -43,7 +47,28 @@ impl Node {
         voters.iter().copied().chain([self.me()]).collect()
     }
 
-    /// Has `command` ordered and applied by the shard's leader.
+    /// Has `commands` ordered and applied by the shard's leader, in as few packets as may be; a result for each.
+    pub(crate) async fn deliver(
+        &self,
+        id: ShardId,
+        commands: Vec<Bytes>,
+        deadline: Duration,
+    ) -> Vec<Result<Reply, LogError>> {
+        let mut results = Vec::with_capacity(commands.len());
+        let packets = Packet::cut(commands).map(async |packet| {
+            let count = packet.commands.len();
+            (count, self.route(id, packet, deadline).await)
+        });
+        for (count, routed) in join_all(packets).await {
+            match routed {
+                Ok(replies) => results.extend(replies.into_iter().map(Ok)),
+                Err(error) => results.extend(std::iter::repeat_n(Err(error), count)),
+            }
+        }
+        results
+    }
+
+    /// The same of one command.
     ///
     /// # Errors
     /// [`LogError`]
@@ -53,6 +78,17 @@ impl Node {
         command: Bytes,
         deadline: Duration,
     ) -> Result<Reply, LogError> {
+        let mut replies = self.route(id, Packet::of(command), deadline).await?;
+        replies.pop().ok_or(LogError::UnknownOutcome)
+    }
+
+    /// Brings a packet to whoever leads: the one place on a replica where a command is sent again.
+    async fn route(
+        &self,
+        id: ShardId,
+        packet: Packet,
+        deadline: Duration,
+    ) -> Result<Vec<Reply>, LogError> {
         let clock = &self.env.clock;
         let ends = clock.monotonic().saturating_add(deadline);
         let shard = self.formed_shard(id, deadline).await?;
@@ -64,12 +100,15 @@ impl Node {
                 .map(Target)
         };
         let mut known = shard.group.leader();
-        let first = known.and_then(place).or_else(|| place(self.me()));
+        let first = |known: Option<NodeId>| {
+            let first = known.and_then(place).or_else(|| place(self.me()));
+            first.unwrap_or(Target(0))
+        };
         let now = clock.monotonic();
         let mut route = Route::new(
             id,
             targets.len(),
-            first.unwrap_or(Target(0)),
+            first(known),
             now,
             ends.saturating_sub(now),
         );
@@ -78,7 +117,7 @@ impl Node {
         let group = shard.group.id();
         loop {
             match route.action(clock.monotonic()) {
-                Action::Done(result) => return result,
+                Action::Done(result) => return result.map(|reply| vec![reply]),
                 Action::SleepUntil(until) => {
                     let left = until.saturating_sub(clock.monotonic());
                     tokio::select! {
@@ -92,10 +131,8 @@ impl Node {
                         () = clock.sleep(left) => {}
                     }
                     tried.clear();
-                    if clock.monotonic() < ends
-                        && let Some(target) = known.and_then(place)
-                    {
-                        route.lead(target);
+                    if clock.monotonic() < ends {
+                        route.lead(first(known));
                     }
                 }
                 // Whoever leads could not bring it through: it would be neither stored nor refused.
@@ -106,9 +143,12 @@ impl Node {
                 Action::Try { target, patience } => {
                     tried.push(target);
                     let to = (targets[target.0], known);
-                    let trying = self.try_once(&shard, to, command.clone(), patience);
+                    let trying = self.try_once(&shard, to, &packet, patience);
                     let (outcome, newer) = trying.await;
-                    let outcome = judged(outcome, place, &tried);
+                    let outcome = match judged(outcome, place, &tried) {
+                        Break(replies) => return Ok(replies),
+                        Continue(outcome) => outcome,
+                    };
                     route.outcome(outcome, clock.monotonic(), self.env.rng.as_ref());
                     if newer.is_some() {
                         known = newer;
@@ -128,13 +168,13 @@ impl Node {
         &self,
         shard: &Arc<Shard>,
         (to, known): (NodeId, Option<NodeId>),
-        command: Bytes,
+        packet: &Packet,
         patience: Duration,
     ) -> (Option<packer::Outcome>, Option<NodeId>) {
         let pushed = AtomicU64::new(0);
         let leader = tokio::select! {
             biased;
-            outcome = self.attempt(shard, to, command, &pushed) => return (outcome, None),
+            outcome = self.attempt(shard, to, packet.clone(), &pushed) => return (outcome, None),
             leader = newer(shard, known, to) => Some(leader),
             () = self.env.clock.sleep(patience) => None,
         };
@@ -143,12 +183,12 @@ impl Node {
         ((!withdrawn).then_some(unknown), leader)
     }
 
-    /// One attempt at one node; `None` when nothing was sent. `pushed` is the command's number if it waits here.
+    /// One attempt at one node; `None` when nothing was sent. `pushed` is the packet's number if it waits here.
     async fn attempt(
         &self,
         shard: &Arc<Shard>,
         to: NodeId,
-        command: Bytes,
+        packet: Packet,
         pushed: &AtomicU64,
     ) -> Option<packer::Outcome> {
         // Whoever publishes here may read here, once he is answered: his event must have come by then.
@@ -158,7 +198,7 @@ impl Node {
                 let leader = shard.group.leader();
                 return Some(packer::Outcome::Unanswered(Unanswered::Elsewhere(leader)));
             }
-            match shard.packer.push(command) {
+            match shard.packer.push(packet) {
                 Ok((number, outcome)) => {
                     pushed.store(number, Relaxed);
                     outcome
@@ -166,7 +206,7 @@ impl Node {
                 Err(error) => return Some(packer::Outcome::Failed(error)),
             }
         } else {
-            match self.submitter.send(to, shard.group.id().0, command) {
+            match self.submitter.send(to, shard.group.id().0, packet) {
                 Ok(outcome) => outcome,
                 Err(None) => return None,
                 Err(Some(error)) => return Some(packer::Outcome::Failed(error)),
@@ -230,22 +270,24 @@ impl Node {
     }
 }
 
-/// What an attempt came to, for the route.
+/// What an attempt came to: its replies, or what the route is told.
 fn judged(
     outcome: Option<packer::Outcome>,
     place: impl Fn(NodeId) -> Option<Target>,
     tried: &[Target],
-) -> Outcome {
-    match outcome {
+) -> ControlFlow<Vec<Reply>, Outcome> {
+    Continue(match outcome {
         None => Outcome::NotReached,
-        Some(packer::Outcome::Reply(reply)) => Outcome::Reply(reply),
+        Some(packer::Outcome::Replies(replies)) => return Break(replies),
         Some(packer::Outcome::Failed(error)) => Outcome::Failed(error),
         Some(packer::Outcome::Unanswered(Unanswered::Unknown)) => Outcome::NoAnswer,
         Some(packer::Outcome::Unanswered(Unanswered::Elsewhere(leader))) => {
-            let leader = leader.and_then(place);
+            // With more hops the route would give up. Without, it tries all in turn, waits, and begins anew.
+            let may_hop = tried.len() <= ROUTE_HOPS_MAX as usize;
+            let leader = leader.and_then(place).filter(|_| may_hop);
             Outcome::Elsewhere(leader.filter(|leader| !tried.contains(leader)))
         }
-    }
+    })
 }
 
 /// Completes when somebody other than `tried` is heard to lead.

@@ -10,7 +10,7 @@ use std::{
 
 use futures_util::future::join_all;
 use halley_log::LogError;
-use halley_shard::{Command, codec};
+use halley_shard::Command;
 use halley_store::GroupId;
 
 use super::{Node, begin::META, held};
@@ -180,7 +180,7 @@ impl Node {
         let mut shards = self.shards().iter();
         match shards.find(|shard| shard.group.id() == group.id() && shard.group.leads()) {
             // Nobody waits for it; it is looked at again.
-            Some(shard) => drop(shard.packer.push(codec::encode_command(&Command::Tick))),
+            Some(shard) => shard.packer.push_own(&Command::Tick),
             None => group.purge_all(asked).await,
         }
     }

@@ -5,9 +5,12 @@
 mod pace;
 mod queue;
 
-use std::{collections::BTreeMap, mem, sync::Arc};
+use std::{collections::BTreeMap, mem, pin::pin, sync::Arc};
 
-use futures_util::stream::{self, BoxStream, StreamExt};
+use futures_util::{
+    future::poll_immediate,
+    stream::{self, BoxStream, StreamExt},
+};
 use halley_auth::{Verb, Who};
 use halley_log::Stream;
 use halley_shard::{ChannelName, Interest, ProducerId, Publication, ShardId};
@@ -42,9 +45,10 @@ pub(super) fn results(
         ended_by: None,
     });
     stream::unfold(state, |mut state| async move {
-        let answer = state.next().await?;
-        Some((answer, state))
+        let answers = state.next().await?;
+        Some((stream::iter(answers), state))
     })
+    .flatten()
     .boxed()
 }
 
@@ -66,36 +70,52 @@ struct Publishing {
 }
 
 impl Publishing {
-    async fn next(&mut self) -> Option<Result<v1::PublishStreamResponse, Status>> {
+    /// The next answers, at least one; `None` at the end.
+    async fn next(&mut self) -> Option<Vec<Result<v1::PublishStreamResponse, Status>>> {
         loop {
             if self.requests.is_none() && self.queue.is_empty() {
                 self.forget().await;
-                return self.ended_by.take().map(Err);
+                return self.ended_by.take().map(|status| vec![Err(status)]);
             }
             let room = self.queue.has_room();
             let requests = self.requests.as_mut().filter(|_| room);
             tokio::select! {
                 biased;
                 answered = self.queue.next(), if !self.queue.is_empty() => {
-                    return Some(Ok(self.answer(answered)));
+                    return Some(answered.into_iter().map(|it| Ok(self.answer(it))).collect());
                 }
-                request = receive(requests) => match request {
-                    Ok(Some(request)) => {
-                        if let Err(rejection) = self.take(request).await {
-                            self.end(Some(self.broker.refuser.status(&rejection)));
-                        }
-                    }
-                    Ok(None) => {
-                        // Whoever still waits for answers may break off before it has them.
-                        self.in_doubt |= !self.queue.is_empty();
-                        self.end(None);
-                    }
-                    Err(status) => {
-                        let ours = status::of_transport(&status).unwrap_or(status);
-                        self.end(Some(ours));
-                    }
-                },
+                request = receive(requests) => self.take_all(request).await,
             }
+        }
+    }
+
+    /// Takes what was received, and all that has come behind it: they go on together.
+    async fn take_all(&mut self, received: Result<Option<v1::PublishRequest>, Status>) {
+        let mut next = Some(received);
+        while let Some(received) = next {
+            match received {
+                Ok(Some(request)) => {
+                    let (taken, at_once) = at_once(self.take(request)).await;
+                    if let Err(rejection) = taken {
+                        self.end(Some(self.broker.refuser.status(&rejection)));
+                    }
+                    if !at_once {
+                        // A back end was asked about its rights, and may be about the next one's.
+                        return;
+                    }
+                }
+                Ok(None) => {
+                    // Whoever still waits for answers may break off before it has them.
+                    self.in_doubt |= !self.queue.is_empty();
+                    self.end(None);
+                }
+                Err(status) => {
+                    let ours = status::of_transport(&status).unwrap_or(status);
+                    self.end(Some(ours));
+                }
+            }
+            let room = self.queue.has_room();
+            next = poll_immediate(receive(self.requests.as_mut().filter(|_| room))).await;
         }
     }
 
@@ -232,6 +252,15 @@ async fn check(
     let allowed = config.access.allow(&who.caller, Verb::Publish, &wanted);
     allowed.await?;
     Ok(publication)
+}
+
+/// What `future` gives, and whether that was without a wait.
+async fn at_once<T>(future: impl Future<Output = T>) -> (T, bool) {
+    let mut future = pin!(future);
+    match poll_immediate(&mut future).await {
+        Some(given) => (given, true),
+        None => (future.await, false),
+    }
 }
 
 /// The next request, if any is to be read.

@@ -1,16 +1,19 @@
 //! Commands.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::{
     Codec, DecodeError, Form,
-    event::{put_content, take_content},
-    primitive::{put_number, reserve, take_bounded, take_byte, take_fixed, take_number, take_text},
+    position::take_producer,
+    primitive::{
+        put_number, reserve, take_bounded, take_byte, take_fixed, take_flag, take_number, take_text,
+    },
+    publish::{self, put_publish, read_publish},
     sessions::{take_fixed_16, take_places},
 };
 use crate::{
-    ChannelName, ClientAddress, Command, IdempotencyKey, Origin, ProducerId, Publication,
-    SessionChange, SessionId, Settings, Shares, Stamp, Time, level, limits,
+    ChannelName, Command, IdempotencyKey, Origin, ProducerId, SessionChange, SessionId, Settings,
+    Shares, Stamp, Time, level, limits, offer::Head,
 };
 
 /// Encodes a command; every retry sends the same bytes.
@@ -20,10 +23,7 @@ pub fn encode_command(command: &Command) -> Bytes {
         Command::Publish {
             stamp,
             publications,
-        } => {
-            1_u8.put(out);
-            put_publish(stamp, publications, out);
-        }
+        } => put_publish(None, stamp, publications, out),
         Command::Delete { stamp, channel } => {
             2_u8.put(out);
             put_stamp(stamp, out);
@@ -42,11 +42,7 @@ pub fn encode_command(command: &Command) -> Bytes {
             client,
             stamp,
             publications,
-        } => {
-            6_u8.put(out);
-            out.put_u64_le(client.get());
-            put_publish(stamp, publications, out);
-        }
+        } => put_publish(Some(*client), stamp, publications, out),
         Command::EndStream { producer, last } => {
             7_u8.put(out);
             producer.put(out);
@@ -83,14 +79,41 @@ pub fn encode_command(command: &Command) -> Bytes {
 ///
 /// [`DecodeError`] for anything that [`encode_command`] does not make of a command within [`limits`].
 pub fn decode_command(bytes: &Bytes) -> Result<Command, DecodeError> {
+    let mut publications = Vec::new();
+    let head = read_publish(bytes, |offer| {
+        publications.push(offer.to_publication(bytes.slice_ref(offer.data)));
+    })?;
+    let Some(Head { client, stamp, .. }) = head else {
+        return decode_other(bytes);
+    };
+    Ok(match client {
+        None => Command::Publish {
+            stamp,
+            publications,
+        },
+        Some(client) => Command::PublishFrom {
+            client,
+            stamp,
+            publications,
+        },
+    })
+}
+
+/// Whether [`decode_command`] would take `bytes`. Nothing is made of events for that.
+///
+/// # Errors
+///
+/// As there.
+pub fn check_command(bytes: &Bytes) -> Result<(), DecodeError> {
+    match read_publish(bytes, drop)? {
+        Some(_) => Ok(()),
+        None => decode_other(bytes).map(drop),
+    }
+}
+
+/// Decodes a command that does not publish.
+pub(super) fn decode_other(bytes: &Bytes) -> Result<Command, DecodeError> {
     Form::COMMAND.decode(bytes, |input| match take_byte(input, "command")? {
-        1 => {
-            let (stamp, publications) = take_publish(input)?;
-            Ok(Command::Publish {
-                stamp,
-                publications,
-            })
-        }
         2 => Ok(Command::Delete {
             stamp: take_stamp(input)?,
             channel: ChannelName::take(input)?,
@@ -103,15 +126,6 @@ pub fn decode_command(bytes: &Bytes) -> Result<Command, DecodeError> {
             let level = take_bounded(input, "feature level", level::KNOWN as usize)?;
             Ok(Command::Raise {
                 level: u32::try_from(level).expect("bounded by one"),
-            })
-        }
-        6 => {
-            let client = ClientAddress::new(take_fixed(input, "client address")?);
-            let (stamp, publications) = take_publish(input)?;
-            Ok(Command::PublishFrom {
-                client,
-                stamp,
-                publications,
             })
         }
         7 => Ok(Command::EndStream {
@@ -144,10 +158,7 @@ fn capacity(command: &Command) -> usize {
     const PUBLICATION_BYTES: usize = 96;
     match command {
         Command::Publish { publications, .. } | Command::PublishFrom { publications, .. } => {
-            let sizes = publications
-                .iter()
-                .map(|one| PUBLICATION_BYTES + one.channel.as_str().len() + one.content.data.len());
-            PUBLICATION_BYTES + sizes.sum::<usize>()
+            publish::capacity(publications)
         }
         Command::Delete { channel, .. } => PUBLICATION_BYTES + channel.as_str().len(),
         Command::Configure { .. } | Command::Share { .. } => PUBLICATION_BYTES,
@@ -156,24 +167,6 @@ fn capacity(command: &Command) -> usize {
         Command::Raise { .. } | Command::EndStream { .. } | Command::SetBack { .. } => 32,
         Command::Cut { .. } => PUBLICATION_BYTES,
     }
-}
-
-fn put_publish(stamp: &Stamp, publications: &[Publication], out: &mut BytesMut) {
-    put_stamp(stamp, out);
-    put_number(publications.len() as u64, out);
-    for publication in publications {
-        put_publication(publication, out);
-    }
-}
-
-fn take_publish(input: &mut Bytes) -> Result<(Stamp, Vec<Publication>), DecodeError> {
-    let stamp = take_stamp(input)?;
-    let count = take_bounded(input, "publications", limits::BATCH_EVENTS_MAX)?;
-    let mut publications = reserve(count, input);
-    for _ in 0..count {
-        publications.push(take_publication(input)?);
-    }
-    Ok((stamp, publications))
 }
 
 fn take_changes(input: &mut Bytes) -> Result<Vec<(SessionId, SessionChange)>, DecodeError> {
@@ -185,7 +178,7 @@ fn take_changes(input: &mut Bytes) -> Result<Vec<(SessionId, SessionChange)>, De
     Ok(changes)
 }
 
-fn put_stamp(stamp: &Stamp, out: &mut BytesMut) {
+pub(super) fn put_stamp(stamp: &Stamp, out: &mut BytesMut) {
     let Stamp {
         producer,
         sequence,
@@ -204,11 +197,14 @@ fn put_stamp(stamp: &Stamp, out: &mut BytesMut) {
     }
 }
 
-fn take_stamp(input: &mut Bytes) -> Result<Stamp, DecodeError> {
+pub(super) fn take_stamp(input: &mut impl Buf) -> Result<Stamp, DecodeError> {
     Ok(Stamp {
-        producer: ProducerId::take(input)?,
+        producer: take_producer(input)?,
         sequence: take_number(input, "sequence")?,
-        previous: Codec::take(input)?,
+        previous: match take_flag(input, "option")? {
+            true => Some(take_number(input, "u64")?),
+            false => None,
+        },
         origin: match take_byte(input, "origin")? {
             1 => Origin::Node,
             2 => Origin::Client {
@@ -221,27 +217,6 @@ fn take_stamp(input: &mut Bytes) -> Result<Stamp, DecodeError> {
                 });
             }
         },
-    })
-}
-
-fn put_publication(publication: &Publication, out: &mut BytesMut) {
-    let Publication {
-        channel,
-        content,
-        key,
-    } = publication;
-    channel.put(out);
-    key.put(out);
-    put_content(content, out);
-}
-
-fn take_publication(input: &mut Bytes) -> Result<Publication, DecodeError> {
-    let channel = ChannelName::take(input)?;
-    let key = Codec::take(input)?;
-    Ok(Publication {
-        channel,
-        content: take_content(input)?,
-        key,
     })
 }
 

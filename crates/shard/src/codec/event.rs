@@ -4,13 +4,11 @@
 
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 
 use super::{
     Codec, DecodeError,
-    primitive::{
-        check_text, put_bytes, put_number, reserve, take_bounded, take_bytes, take_flag, take_text,
-    },
+    primitive::{check_text, put_bytes, put_number, reserve, take_bounded, take_bytes, take_flag},
 };
 use crate::{
     ChannelName, Content, Event, Offset, Revision, Time,
@@ -64,33 +62,10 @@ fn put_said<'a>(
     put_bytes(data, out);
 }
 
-pub(super) fn take_content(input: &mut Bytes) -> Result<Content, DecodeError> {
-    let event_type = match take_flag(input, "type")? {
-        true => Some(take_text(input, "type", limits::TYPE_BYTES_MAX)?),
-        false => None,
-    };
-    let id = match take_flag(input, "id")? {
-        true => Some(take_text(input, "id", limits::ID_BYTES_MAX)?),
-        false => None,
-    };
-    let content_type = take_text(input, "content type", limits::CONTENT_TYPE_BYTES_MAX)?;
-    let headers = take_headers(input, |input| {
-        take_text(input, "header", limits::HEADER_BYTES_MAX)
-    })?;
-    let data = take_bytes(input, "data", limits::PAYLOAD_BYTES_CEILING)?;
-    Ok(Content {
-        event_type,
-        content_type,
-        id,
-        headers,
-        data,
-    })
-}
-
 /// Takes headers, each text by `take`.
-fn take_headers<T: AsRef<[u8]>>(
-    input: &mut Bytes,
-    take: impl Fn(&mut Bytes) -> Result<T, DecodeError>,
+pub(super) fn take_headers<I: Buf, T: AsRef<[u8]>>(
+    input: &mut I,
+    take: impl Fn(&mut I) -> Result<T, DecodeError>,
 ) -> Result<Vec<(T, T)>, DecodeError> {
     let count = take_bounded(input, "headers", limits::HEADERS_MAX)?;
     let mut headers = reserve(count, input);

@@ -17,6 +17,7 @@ mod entry;
 mod event;
 mod position;
 mod primitive;
+mod publish;
 mod reply;
 mod restore;
 mod sessions;
@@ -30,9 +31,10 @@ use thiserror::Error;
 
 use crate::{NameError, PatternError};
 
-pub use command::{decode_command, encode_command};
-pub use entry::{decode_entry, encode_entry};
-pub use reply::{decode_reply, encode_reply};
+pub use command::{check_command, decode_command, encode_command};
+pub use entry::{Part, decode_entry, encode_entry, encode_entry_of, read_entry};
+pub use publish::{count_publishes, encode_publishes};
+pub use reply::{decode_reply, encode_replies, encode_reply};
 pub use restore::decode_snapshot;
 pub use snapshot::encode_snapshot;
 
@@ -180,12 +182,12 @@ impl Form {
     }
 
     /// Takes the first byte.
-    fn open(self, input: &mut Bytes) -> Result<(), DecodeError> {
+    fn open(self, input: &mut impl Buf) -> Result<(), DecodeError> {
         let Self {
             what,
             version: known,
         } = self;
-        if input.is_empty() {
+        if !input.has_remaining() {
             return Err(DecodeError::Ended { what });
         }
         let found = input.get_u8();
@@ -197,7 +199,7 @@ impl Form {
     }
 
     /// Checks that nothing is left.
-    fn close(self, input: &Bytes) -> Result<(), DecodeError> {
+    fn close(self, input: &[u8]) -> Result<(), DecodeError> {
         match input.len() {
             0 => Ok(()),
             bytes => Err(DecodeError::Trailing {

@@ -1,6 +1,6 @@
 //! Names, patterns, and where things are.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::{
     Codec, DecodeError,
@@ -55,12 +55,16 @@ impl Codec for ProducerId {
     }
 
     fn take(input: &mut Bytes) -> Result<Self, DecodeError> {
-        const WHAT: &str = "producer";
-        let (low, high) = (take_fixed(input, WHAT)?, take_fixed(input, WHAT)?);
-        Ok(Self(
-            (u128::from(low) | u128::from(high) << 64).to_le_bytes(),
-        ))
+        take_producer(input)
     }
+}
+
+pub(super) fn take_producer(input: &mut impl Buf) -> Result<ProducerId, DecodeError> {
+    const WHAT: &str = "producer";
+    let (low, high) = (take_fixed(input, WHAT)?, take_fixed(input, WHAT)?);
+    Ok(ProducerId(
+        (u128::from(low) | u128::from(high) << 64).to_le_bytes(),
+    ))
 }
 
 impl Codec for ChannelName {

@@ -1,7 +1,7 @@
 //! Numbers, texts, bytes, options and lists.
 //!
 //! Invariant: a number has exactly one encoding, its shortest; a length is checked against what is left of
-//! the input before anything is allocated for it.
+//! the input before anything is allocated for it. Every input lies in one piece.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -17,9 +17,9 @@ pub(super) fn put_number(mut value: u64, out: &mut BytesMut) {
 }
 
 /// Takes a number, called `what` if it is none.
-pub(super) fn take_number(input: &mut Bytes, what: &'static str) -> Result<u64, DecodeError> {
+pub(super) fn take_number(input: &mut impl Buf, what: &'static str) -> Result<u64, DecodeError> {
     let mut value = 0_u64;
-    for (index, &byte) in input.iter().enumerate() {
+    for (index, &byte) in input.chunk().iter().enumerate() {
         let last = byte & 0x80 == 0;
         let needless = index > 0 && byte == 0;
         // Nine bytes carry 63 bits; a tenth has room for one.
@@ -37,7 +37,7 @@ pub(super) fn take_number(input: &mut Bytes, what: &'static str) -> Result<u64, 
 
 /// Takes a number of at most `limit`.
 pub(super) fn take_bounded(
-    input: &mut Bytes,
+    input: &mut impl Buf,
     what: &'static str,
     limit: usize,
 ) -> Result<usize, DecodeError> {
@@ -53,17 +53,17 @@ pub(super) fn take_bounded(
 }
 
 /// Takes the number of elements of a list, of which each takes a byte at least.
-pub(super) fn take_count(input: &mut Bytes, what: &'static str) -> Result<usize, DecodeError> {
+pub(super) fn take_count(input: &mut impl Buf, what: &'static str) -> Result<usize, DecodeError> {
     let value = take_number(input, what)?;
     match usize::try_from(value) {
-        Ok(count) if count <= input.len() => Ok(count),
+        Ok(count) if count <= input.remaining() => Ok(count),
         _ => Err(DecodeError::Ended { what }),
     }
 }
 
 /// A list's first allocation: no larger than what is left of the input, whatever its count claims.
-pub(super) fn reserve<T>(count: usize, input: &Bytes) -> Vec<T> {
-    Vec::with_capacity(count.min(input.len() / size_of::<T>().max(1)))
+pub(super) fn reserve<T>(count: usize, input: &impl Buf) -> Vec<T> {
+    Vec::with_capacity(count.min(input.remaining() / size_of::<T>().max(1)))
 }
 
 pub(super) fn put_bytes(bytes: &[u8], out: &mut BytesMut) {
@@ -84,6 +84,25 @@ pub(super) fn take_bytes(
     Ok(input.split_to(length))
 }
 
+/// As [`take_bytes`], of borrowed bytes.
+pub(super) fn borrow_bytes<'a>(
+    input: &mut &'a [u8],
+    what: &'static str,
+    limit: usize,
+) -> Result<&'a [u8], DecodeError> {
+    let length = take_bounded(input, what, limit)?;
+    input.split_off(..length).ok_or(DecodeError::Ended { what })
+}
+
+/// As [`take_text`], of borrowed bytes.
+pub(super) fn borrow_text<'a>(
+    input: &mut &'a [u8],
+    what: &'static str,
+    limit: usize,
+) -> Result<&'a str, DecodeError> {
+    check_text(borrow_bytes(input, what, limit)?, what)
+}
+
 /// Takes a text behind its length in bytes, at most `limit`.
 pub(super) fn take_text(
     input: &mut Bytes,
@@ -99,11 +118,11 @@ pub(super) fn check_text<'a>(bytes: &'a [u8], what: &'static str) -> Result<&'a 
 }
 
 /// Takes a variant's number, a flag, or another lone byte.
-pub(super) fn take_byte(input: &mut Bytes, what: &'static str) -> Result<u8, DecodeError> {
+pub(super) fn take_byte(input: &mut impl Buf, what: &'static str) -> Result<u8, DecodeError> {
     input.try_get_u8().map_err(|_| DecodeError::Ended { what })
 }
 
-pub(super) fn take_flag(input: &mut Bytes, what: &'static str) -> Result<bool, DecodeError> {
+pub(super) fn take_flag(input: &mut impl Buf, what: &'static str) -> Result<bool, DecodeError> {
     match take_byte(input, what)? {
         0 => Ok(false),
         1 => Ok(true),
@@ -112,7 +131,7 @@ pub(super) fn take_flag(input: &mut Bytes, what: &'static str) -> Result<bool, D
 }
 
 /// Eight bytes, little-endian: for what is drawn at random or hashed, where a short form saves nothing.
-pub(super) fn take_fixed(input: &mut Bytes, what: &'static str) -> Result<u64, DecodeError> {
+pub(super) fn take_fixed(input: &mut impl Buf, what: &'static str) -> Result<u64, DecodeError> {
     input
         .try_get_u64_le()
         .map_err(|_| DecodeError::Ended { what })

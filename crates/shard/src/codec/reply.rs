@@ -23,6 +23,18 @@ pub fn encode_reply(reply: &Reply) -> Bytes {
     Form::REPLY.encode(64, |out| reply.put(out))
 }
 
+/// As [`encode_reply`] of each, all in one allocation as a rule.
+#[must_use]
+pub fn encode_replies(replies: &[Reply]) -> Vec<Bytes> {
+    let mut out = BytesMut::with_capacity(32 * replies.len());
+    let encoded = replies.iter().map(|reply| {
+        Form::REPLY.version.put(&mut out);
+        reply.put(&mut out);
+        out.split().freeze()
+    });
+    encoded.collect()
+}
+
 /// Decodes a reply.
 ///
 /// # Errors

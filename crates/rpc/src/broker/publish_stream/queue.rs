@@ -1,22 +1,21 @@
 //! The publishes of one stream from when they are taken until they are answered, in their order.
 //!
-//! Each names the stream's previous publish to the same shard. They are handed on without waiting for each other, so on their way
-//! they may overtake, or find no room at their shard's leader. When the turn of such a one comes to be answered, it is handed on
+//! Each names the stream's previous publish to the same shard. Those that are there go as one packet, which waits for no other,
+//! so on their way they may overtake, or find no room at their shard's leader. When the turn of such a one comes to be answered, it is handed on
 //! again, and with it all behind it that was refused for its sake; fewer go at a time then.
 //!
-//! Invariant: every publish is answered, in its place; nothing waits for one behind it.
+//! Invariant: every publish is answered, in its place; nothing waits for one behind it but in its packet.
 
 use std::{
     collections::{BTreeMap, VecDeque},
     future::pending,
-    pin::Pin,
     sync::Arc,
     time::Duration,
 };
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use halley_env::BoxFuture;
-use halley_log::{LogError, PublishError, Stream};
+use halley_log::{Admission, LogError, PublishError, Stream};
 use halley_shard::{ClientAddress, Cursor, Publication, Published, Refusal, ShardId};
 use halley_wire::Rejection;
 
@@ -41,8 +40,18 @@ pub(super) struct Order {
 
 type Outcome = Result<(Published, Cursor), PublishError>;
 
-/// One that was handed on: its place, and what came of it.
-type HandedOn = Pin<Box<dyn Future<Output = (u64, Order, Outcome)> + Send>>;
+/// Those that go to their shard together.
+#[derive(Default)]
+struct Packet {
+    /// Each with its place.
+    orders: Vec<(u64, Order)>,
+    admissions: Vec<Admission>,
+    /// When the first of them has to be answered.
+    ends: Option<Duration>,
+}
+
+/// A packet that was handed on, and what came of each in it.
+type HandedOn = BoxFuture<'static, (Vec<(u64, Order)>, Vec<Outcome>)>;
 
 struct Entry {
     sequence: u64,
@@ -71,6 +80,8 @@ pub(super) struct Queue {
     /// Places of those that wait, in order.
     waiting: VecDeque<u64>,
     on_their_way: FuturesUnordered<HandedOn>,
+    /// How many publishes these have.
+    away: usize,
     /// Nobody is handed on before it is over.
     pause: Option<BoxFuture<'static, ()>>,
     /// Payload bytes of all.
@@ -89,6 +100,7 @@ impl Queue {
             first: 0,
             waiting: VecDeque::new(),
             on_their_way: FuturesUnordered::new(),
+            away: 0,
             pause: None,
             bytes: 0,
             pace: Pace::default(),
@@ -105,7 +117,7 @@ impl Queue {
         self.entries.len() < limits::STREAM_IN_FLIGHT_MAX && self.bytes < limits::STREAM_BYTES_MAX
     }
 
-    /// Takes a publish, or why it may not be handed on.
+    /// Takes a publish, or why it may not be handed on. It goes with the next call of [`Queue::next`].
     pub(super) fn push(
         &mut self,
         sequence: u64,
@@ -129,28 +141,27 @@ impl Queue {
             state,
             ends: None,
         });
-        self.hand_on();
-        if self.waiting.back() == Some(&place) {
-            let ends = Some(self.ends());
-            self.entry(place).ends = ends;
-        }
     }
 
-    /// The answer to the oldest one, once it is there. Cancel-safe.
-    pub(super) async fn next(&mut self) -> Answered {
+    /// The answers to the oldest ones, once there is one. Cancel-safe.
+    pub(super) async fn next(&mut self) -> Vec<Answered> {
         loop {
             self.hand_on();
             if self.oldest_comes_again() {
                 self.take_back();
                 continue;
             }
-            if let Some(answered) = self.pop() {
+            let answered: Vec<_> = std::iter::from_fn(|| self.pop()).collect();
+            if !answered.is_empty() {
                 return answered;
             }
             tokio::select! {
                 biased;
-                Some((place, order, outcome)) = self.on_their_way.next() => {
-                    self.entry(place).state = State::Back(order, outcome);
+                Some((orders, outcomes)) = self.on_their_way.next() => {
+                    self.away -= orders.len();
+                    for ((place, order), outcome) in orders.into_iter().zip(outcomes) {
+                        self.entry(place).state = State::Back(order, outcome);
+                    }
                 }
                 () = over(self.pause.as_mut()) => self.pause = None,
             }
@@ -189,6 +200,9 @@ impl Queue {
 
     /// The oldest one, if it has its answer.
     fn pop(&mut self) -> Option<Answered> {
+        if self.oldest_comes_again() {
+            return None;
+        }
         let has_answer =
             |entry: &mut Entry| matches!(entry.state, State::Back(..) | State::RefusedHere(_));
         let oldest = self.entries.pop_front_if(has_answer)?;
@@ -251,12 +265,41 @@ impl Queue {
         }
     }
 
-    /// Hands on what waits, as far as may be.
+    /// Hands on what waits, as far as may be: in one packet for each shard, but for those that have to wait for their quota.
     fn hand_on(&mut self) {
+        let mut packets: BTreeMap<ShardId, Packet> = BTreeMap::new();
+        while let Some((place, order, ends)) = self.next_to_go() {
+            let publisher = &self.broker.publisher;
+            let admission = publisher.admit_numbered(self.client, order.stream, &order.publication);
+            let (shard, alone) = (order.shard, !admission.is_immediate());
+            if alone && let Some(before) = packets.remove(&shard) {
+                self.send(before);
+            }
+            let packet = packets.entry(shard).or_default();
+            packet.orders.push((place, order));
+            packet.admissions.push(admission);
+            packet.ends = packet.ends.into_iter().chain(ends).min();
+            let is_full = alone || packet.orders.len() == limits::STREAM_PACKET_MAX;
+            if is_full && let Some(packet) = packets.remove(&shard) {
+                self.send(packet);
+            }
+        }
+        packets.into_values().for_each(|packet| self.send(packet));
+        // The time of those that were taken last and stay behind runs from now.
+        for index in (0..self.waiting.len()).rev() {
+            let ends = self.ends();
+            match &mut self.entry(self.waiting[index]).ends {
+                Some(_) => break,
+                none => *none = Some(ends),
+            }
+        }
+    }
+
+    /// The next one that may go, with its place and when it has to be answered. It is on its way from now on.
+    fn next_to_go(&mut self) -> Option<(u64, Order, Option<Duration>)> {
         // The oldest waits for none behind it.
         while self.pause.is_none()
-            && (self.pace.allows(self.on_their_way.len())
-                || self.waiting.front() == Some(&self.first))
+            && (self.pace.allows(self.away) || self.waiting.front() == Some(&self.first))
             && let Some(place) = self.waiting.pop_front()
         {
             let entry = self.entry(place);
@@ -265,23 +308,27 @@ impl Queue {
             else {
                 unreachable!("it waits");
             };
-            if self.is_late(ends) {
-                let error = refused.unwrap_or_else(|| self.no_room().into());
-                self.entry(place).state = State::Back(order, Err(error));
-                continue;
+            if !self.is_late(ends) {
+                self.away += 1;
+                return Some((place, order, ends));
             }
-            let (broker, client) = (Arc::clone(&self.broker), self.client);
-            self.on_their_way.push(Box::pin(async move {
-                let (publisher, deadline) = (&broker.publisher, broker.config.deadline);
-                let left = ends.map_or(deadline, |ends| {
-                    ends.saturating_sub(broker.env.clock.monotonic())
-                });
-                let publishing =
-                    publisher.publish_numbered_from(client, order.stream, &order.publication, left);
-                let outcome = publishing.await;
-                (place, order, outcome)
-            }));
+            let error = refused.unwrap_or_else(|| self.no_room().into());
+            self.entry(place).state = State::Back(order, Err(error));
         }
+        None
+    }
+
+    fn send(&mut self, packet: Packet) {
+        let broker = Arc::clone(&self.broker);
+        self.on_their_way.push(Box::pin(async move {
+            let left = packet.ends.map_or(broker.config.deadline, |ends| {
+                ends.saturating_sub(broker.env.clock.monotonic())
+            });
+            let publications = packet.orders.iter().map(|(_, order)| &order.publication);
+            let admitted = packet.admissions.into_iter().zip(publications).collect();
+            let outcomes = broker.publisher.publish_admitted(admitted, left).await;
+            (packet.orders, outcomes)
+        }));
     }
 
     fn no_room(&self) -> LogError {

@@ -1,0 +1,204 @@
+//! The publishes of a client's numbered stream. Those that need not wait go to their shard together.
+//!
+//! Invariant: none is refused for a quota, since all behind it would miss it: it waits for its turn. What comes again is paid
+//! for once.
+
+use std::{borrow::Borrow, time::Duration};
+
+use halley_shard::{
+    ChannelName, ClientAddress, Origin, ProducerId, Publication, Refusal, Stamp, codec,
+};
+
+use super::{PublishError, PublishResult, Publisher, Submission, results_of};
+use crate::{
+    LogError,
+    quotas::{Fate, Paid},
+};
+
+/// What a publish of a numbered stream says of itself (`PublishStream`, docs/protocols/grpc.md).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stream {
+    /// The stream's id.
+    pub producer: ProducerId,
+    /// This publish's number.
+    pub sequence: u64,
+    /// Number of the stream's previous publish to the same shard.
+    pub previous: Option<u64>,
+}
+
+/// A numbered publish that its client has paid for; dropped unpublished, it is paid back.
+#[derive(Debug)]
+pub struct Admission {
+    client: ClientAddress,
+    stream: Stream,
+    paid: Paid,
+    /// Until its client's quota has room for it.
+    wait: Duration,
+    /// It may begin a channel, and those of its client are counted.
+    may_begin_channel: bool,
+}
+
+impl Admission {
+    /// Whether it goes at once. One that does not holds up all that are published together with it.
+    #[must_use]
+    pub fn is_immediate(&self) -> bool {
+        self.wait.is_zero() && !self.may_begin_channel
+    }
+}
+
+impl Publisher {
+    /// Publishes one event of a client's numbered stream.
+    ///
+    /// # Errors
+    /// [`PublishError`]; `OutOfSequence` and `StaleKey` are refusals of the stream's number.
+    pub async fn publish_numbered(
+        &self,
+        stream: Stream,
+        publication: Publication,
+        deadline: Duration,
+    ) -> PublishResult {
+        self.publish_numbered_from(ClientAddress::UNKNOWN, stream, publication, deadline)
+            .await
+    }
+
+    /// As [`Publisher::publish_numbered`]; what shards remember of it takes the share of `client`.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn publish_numbered_from(
+        &self,
+        client: ClientAddress,
+        stream: Stream,
+        publication: impl Borrow<Publication>,
+        deadline: Duration,
+    ) -> PublishResult {
+        let publication = publication.borrow();
+        let admitted = (
+            self.admit_numbered(client, stream, publication),
+            publication,
+        );
+        let mut results = self.publish_admitted(vec![admitted], deadline).await;
+        results.pop().expect("as many results as publications")
+    }
+
+    /// Has `client` pay for an event of its stream, which [`Publisher::publish_admitted`] takes then.
+    #[must_use]
+    pub fn admit_numbered(
+        &self,
+        client: ClientAddress,
+        stream: Stream,
+        publication: &Publication,
+    ) -> Admission {
+        let quotas = &self.quotas;
+        let number = (stream.producer, stream.sequence);
+        let (wait, paid) = quotas.wait_to_publish(client, number, publication.content.data.len());
+        Admission {
+            client,
+            stream,
+            paid,
+            wait,
+            may_begin_channel: quotas.counts_channels(client)
+                && !quotas.is_known(publication.channel.hash64()),
+        }
+    }
+
+    /// Publishes numbered events in their order, as one packet; a result for each, as by [`Publisher::publish_numbered`].
+    /// `deadline` counts from when the last has had its turn.
+    ///
+    /// # Panics
+    /// When their channels are not all of one shard.
+    pub async fn publish_admitted(
+        &self,
+        mut admitted: Vec<(Admission, &Publication)>,
+        deadline: Duration,
+    ) -> Vec<PublishResult> {
+        for (admission, publication) in &admitted {
+            if !admission.is_immediate() {
+                Box::pin(self.wait_for_turn(admission, publication)).await;
+            }
+        }
+        for (admission, _) in &mut admitted {
+            admission.paid.fate = Fate::Unknown;
+        }
+        let began = self.env.clock.monotonic();
+        let results = self.submit_admitted(&admitted, deadline).await;
+        let results = results.unwrap_or_else(|error| vec![Err(error.into()); admitted.len()]);
+        let took = self.env.clock.monotonic().saturating_sub(began);
+        self.took.record_many(took.as_secs_f64(), results.len());
+        for ((admission, _), result) in admitted.iter_mut().zip(&results) {
+            self.count(result);
+            admission.paid.fate = fate(result);
+        }
+        results
+    }
+
+    async fn wait_for_turn(&self, admission: &Admission, publication: &Publication) {
+        let Admission { client, wait, .. } = *admission;
+        let mut new = Vec::new();
+        if let Some(cluster) = self.log.cluster() {
+            let one = std::slice::from_ref(publication);
+            new = self.new_channels(client, one, cluster).await;
+        }
+        let waits = (new.iter()).map(|channel| self.quotas.wait_to_begin_channel(client, *channel));
+        let wait = waits.fold(wait, Duration::max);
+        if !wait.is_zero() {
+            self.env.clock.sleep(wait).await;
+        }
+        new.into_iter()
+            .for_each(|channel| self.quotas.note_known(channel));
+    }
+
+    async fn submit_admitted(
+        &self,
+        admitted: &[(Admission, &Publication)],
+        deadline: Duration,
+    ) -> Result<Vec<PublishResult>, LogError> {
+        let Some((_, first)) = admitted.first() else {
+            return Ok(Vec::new());
+        };
+        let (cluster, ends) = self.begin(deadline).await?;
+        let shard_of = |channel: &ChannelName| cluster.shards.shard_of(channel.hash64());
+        let submission = Submission {
+            cluster,
+            shard: shard_of(&first.channel),
+            ends,
+        };
+        // One draw tells this sending from any other of the same numbers.
+        let origin = Origin::Client {
+            submission: self.env.rng.next_u64(),
+        };
+        let tells_clients = self.tells_clients_apart();
+        let publishes = admitted.iter().map(|(admission, publication)| {
+            assert_eq!(shard_of(&publication.channel), submission.shard);
+            let Admission { client, stream, .. } = *admission;
+            let stamp = Stamp {
+                producer: stream.producer,
+                sequence: stream.sequence,
+                previous: stream.previous,
+                origin,
+            };
+            let client = (tells_clients && client.is_known()).then_some(client);
+            (client, stamp, *publication)
+        });
+        let commands = codec::encode_publishes(&publishes.collect::<Vec<_>>());
+        let replies = self.deliver(&submission, commands).await.into_iter();
+        let results = replies.flat_map(|reply| results_of(reply, 1, &submission));
+        Ok(results.collect())
+    }
+}
+
+/// What was not stored comes again, and is paid for once.
+fn fate(result: &PublishResult) -> Fate {
+    match result {
+        // What had no room comes again at once, and would have to wait for its turn behind others.
+        Err(PublishError::Log(e)) if *e == LogError::UnknownOutcome || e.is_of_the_moment() => {
+            Fate::Unknown
+        }
+        Err(
+            PublishError::Log(_)
+            | PublishError::Exceeded(_)
+            | PublishError::Refused(Refusal::OutOfSequence { .. } | Refusal::Overloaded { .. }),
+        ) => Fate::Refused,
+        Ok(_) | Err(PublishError::Refused(_)) => Fate::Done,
+    }
+}

@@ -1,0 +1,102 @@
+//! Many commands at a time: few entries, each command stored once and in its place, wherever they set out.
+
+mod cluster;
+
+use std::{ops::Range, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use cluster::Cluster;
+use halley_log::{LogError, ShardLog};
+use halley_shard::{
+    ChannelName, Content, Origin, ProducerId, Publication, Reply, ShardId, Stamp, codec,
+};
+
+const SHARD: ShardId = ShardId::new(0);
+const DEADLINE: Duration = Duration::from_secs(30);
+
+async fn three(seed: u64) -> Cluster {
+    let mut cluster = Cluster::new(3, seed);
+    cluster.shards = 1;
+    cluster.start_all().await;
+    for index in 0..3 {
+        cluster.served(index).await;
+    }
+    cluster
+}
+
+/// These numbers of one stream, each of which names the one before.
+fn numbered(numbers: Range<u64>) -> Vec<Bytes> {
+    let publication = Publication {
+        channel: ChannelName::parse("/a").expect("a name"),
+        content: Content::default(),
+        key: None,
+    };
+    let publishes = numbers.map(|sequence| {
+        let stamp = Stamp {
+            producer: ProducerId([5; 16]),
+            sequence,
+            previous: (sequence > 1).then(|| sequence - 1),
+            origin: Origin::Client { submission: 1 },
+        };
+        (None, stamp, &publication)
+    });
+    codec::encode_publishes(&publishes.collect::<Vec<_>>())
+}
+
+fn offset(reply: Result<Reply, LogError>) -> u64 {
+    match reply {
+        Ok(Reply::Published(results)) => {
+            let published = results[0].as_ref().expect("it is stored");
+            assert!(!published.duplicate, "its client sent it once");
+            published.offset.get()
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+async fn deliver(log: Arc<dyn ShardLog>, numbers: Range<u64>) {
+    let env = cluster::env(numbers.start);
+    let replies = log.deliver(SHARD, numbered(numbers.clone()), DEADLINE, &env);
+    assert!(replies.await.into_iter().map(offset).eq(numbers));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_thousand_commands_take_two_entries() {
+    let mut cluster = three(60).await;
+    let leader = cluster.leader().await;
+    let (follower, gone) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.stop(gone).await;
+    let before = cluster.lacks(leader, gone).await;
+    deliver(cluster.log(leader), 1..1_001).await;
+    deliver(cluster.log(follower), 1_001..2_001).await;
+    assert_eq!(cluster.lacks(leader, gone).await - before, 4);
+    cluster.assert_nobody_ended();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_packet_outlives_its_leader_wherever_it_is() {
+    for (seed, after_ms) in (61..).zip(0..12) {
+        let mut cluster = three(seed).await;
+        let leader = cluster.leader().await;
+        let other = (leader + 1) % 3;
+        let delivering = tokio::spawn(deliver(cluster.log(other), 1..301));
+        tokio::time::sleep(Duration::from_millis(after_ms)).await;
+        cluster.cut_power(leader).await;
+        delivering.await.expect("all are stored");
+        assert_eq!(cluster.publish(other, 1).await, 301, "and none twice");
+        cluster.assert_nobody_ended();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unreadable_command_fails_alone_in_a_message_of_many() {
+    let cluster = three(80).await;
+    let log = cluster.log((cluster.leader().await + 1) % 3);
+    let [first, second] = numbered(1..3).try_into().expect("two");
+    let submit = |command| log.submit(SHARD, command, DEADLINE);
+    let unreadable = Bytes::from_static(b"halley");
+    let all = tokio::join!(biased; submit(first), submit(unreadable), submit(second));
+    assert!(matches!(all.1, Err(LogError::Unreadable(_))), "{all:?}");
+    assert_eq!([all.0, all.2].map(offset), [1, 2]);
+    cluster.assert_nobody_ended();
+}

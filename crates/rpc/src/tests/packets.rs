@@ -1,0 +1,127 @@
+//! Which publishes of a stream reach the log together.
+
+use std::sync::Mutex;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use halley_env::BoxFuture;
+use halley_log::{
+    Cluster, Following, LogError, ReadAnswer, ReadQuery,
+    quotas::{QuotaConfig, Quotas},
+};
+use halley_shard::{ChannelName, Reply, Revision, ShardId, limits::BATCH_EVENTS_MAX};
+
+use super::*;
+use crate::limits::STREAM_PACKET_MAX;
+
+/// Notes how many commands it is given at a time.
+#[derive(Debug)]
+struct Counting {
+    log: Arc<MemoryLog>,
+    packets: Mutex<Vec<usize>>,
+}
+
+impl ShardLog for Counting {
+    fn cluster(&self) -> Option<Cluster> {
+        self.log.cluster()
+    }
+
+    fn formed(&self) -> BoxFuture<'_, Cluster> {
+        self.log.formed()
+    }
+
+    fn submit(
+        &self,
+        shard: ShardId,
+        command: Bytes,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<Reply, LogError>> {
+        self.log.submit(shard, command, deadline)
+    }
+
+    fn deliver<'a>(
+        &'a self,
+        shard: ShardId,
+        commands: Vec<Bytes>,
+        deadline: Duration,
+        _: &'a Env,
+    ) -> BoxFuture<'a, Vec<Result<Reply, LogError>>> {
+        self.packets.lock().expect("no panic").push(commands.len());
+        let each = |command| self.submit(shard, command, deadline);
+        Box::pin(join_all(commands.into_iter().map(each)))
+    }
+
+    fn follow(&self, shard: ShardId) -> Box<dyn Following> {
+        self.log.follow(shard)
+    }
+
+    fn read(
+        &self,
+        shard: ShardId,
+        query: ReadQuery,
+        at_least: Revision,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<ReadAnswer, LogError>> {
+        self.log.read(shard, query, at_least, deadline)
+    }
+
+    fn barrier(
+        &self,
+        shard: ShardId,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<Revision, LogError>> {
+        self.log.barrier(shard, deadline)
+    }
+}
+
+#[tokio::test]
+async fn publishes_that_come_together_go_together() {
+    let log = memory(Settings::default());
+    let counting = Arc::new(Counting {
+        log: Arc::clone(&log),
+        packets: Mutex::default(),
+    });
+    let node = Node::over(counting.clone(), log, GrpcConfig::default()).await;
+    stream::publish_many(&node).await;
+    let packets = counting.packets.lock().expect("no panic").clone();
+    assert!(packets.len() < 3_000 / 10, "{packets:?}");
+    assert!(packets.iter().all(|count| *count <= STREAM_PACKET_MAX));
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn one_that_waits_for_its_quota_holds_up_none_before_it() {
+    let (log, env) = (memory(Settings::default()), Env::system());
+    let config = QuotaConfig {
+        publishes_per_second: 1,
+        ..QuotaConfig::default()
+    };
+    let quotas = Quotas::new(config, Arc::clone(&env.clock));
+    let publisher = Publisher::new(log.clone(), env.clone()).within(quotas);
+    let node = Node::publishing_by(publisher, log.clone(), log, None, GrpcConfig::default()).await;
+    let mut client = node.client.clone();
+    let name = ChannelName::parse("/a").expect("a name");
+    // The first ones may go at once, one after a second, and the last later than anybody waits here.
+    let (free, all) = (BATCH_EVENTS_MAX as u64, STREAM_PACKET_MAX as u64);
+    let mut requests: Vec<_> = (1..=free + all)
+        .map(|it| stream::numbered("/a", it))
+        .collect();
+    requests[0] = stream::first(requests[0].clone());
+    let requests = futures_util::stream::iter(requests);
+    let opened = within("a stream", client.publish_stream(requests)).await;
+    let mut answers = opened.expect("opened").into_inner();
+    for number in 1..=free + 1 {
+        let answer = within("an answer", answers.message()).await;
+        let answer = answer.expect("the stream goes on").expect("an answer");
+        let outcome = answer.outcome.and_then(|outcome| outcome.outcome);
+        let Some(v1::publish_outcome::Outcome::Result(stored)) = outcome else {
+            panic!("{number}: {outcome:?}");
+        };
+        assert_eq!(stored.offset, number);
+    }
+    let shard = node.log.formed().await.shards.shard_of(name.hash64());
+    let head = node.log.barrier(shard, PATIENCE).await.expect("a head");
+    assert!(head.get() < free + all, "the others are still held back");
+    drop(answers);
+    node.stop().await;
+}
