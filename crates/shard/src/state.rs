@@ -144,7 +144,10 @@ impl Shard {
             let client = head.client.unwrap_or(ClientAddress::UNKNOWN);
             self.publish_once(client, head.stamp, own, &mut news)
         });
-        (replies.collect(), self.changes(news))
+        let replies = replies.collect();
+        // Repetitions are no news, and whoever keeps these counts them by their number.
+        news.0.shrink_to(2 * news.0.len());
+        (replies, self.changes(news))
     }
 
     fn pass(&mut self, now: Time) {

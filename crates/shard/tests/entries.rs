@@ -109,6 +109,7 @@ fn from_bytes(shard: &mut Shard, entry: &Bytes) -> Told {
             codec::Part::Publishes(publishes) => {
                 let (replies, changes) = shard.apply_publishes(time, &publishes);
                 assert_eq!(changes.through, shard.windows().head());
+                assert!(changes.list.capacity() <= 2 * changes.list.len());
                 told.0.extend(replies);
                 told.1.extend(changes.list);
             }

@@ -145,14 +145,14 @@ impl Sender {
 
     async fn wait(&mut self) -> Woken {
         let room = self.has_room();
+        let clock = &self.shared.env.clock;
+        let due = match self.unanswered.front() {
+            Some(oldest) => oldest.late_at(self.shared.config.deadline),
+            None => clock.monotonic() + IDLE,
+        };
         loop {
-            let due = self.unanswered.front();
-            let due = due.map(|oldest| oldest.late_at(self.shared.config.deadline));
-            let clock = &self.shared.env.clock;
             // Later ones are late later, so an alarm serves many.
-            if let Some(due) = due
-                && self.alarm.as_ref().is_none_or(|alarm| alarm.at > due)
-            {
+            if self.alarm.as_ref().is_none_or(|alarm| alarm.at > due) {
                 let rung = clock.sleep(due.saturating_sub(clock.monotonic()));
                 self.alarm = Some(Alarm { at: due, rung });
             }
@@ -163,7 +163,7 @@ impl Sender {
                 order = receive(orders) => return Woken::Order(order),
                 at = rung(self.alarm.as_mut()) => {
                     self.alarm = None;
-                    if due.is_some_and(|due| due <= at) {
+                    if due <= at {
                         return Woken::Late;
                     }
                 }

@@ -103,10 +103,8 @@ impl Publisher {
     }
 
     /// Publishes numbered events in their order, as one packet; a result for each, as by [`Publisher::publish_numbered`].
-    /// `deadline` counts from when the last has had its turn.
-    ///
-    /// # Panics
-    /// When their channels are not all of one shard.
+    /// `deadline` counts from when the last has had its turn. Where their channels are not all of one shard, as after an edge
+    /// has found another cluster, none is sent: each is told [`LogError::NoLeader`].
     pub async fn publish_admitted(
         &self,
         mut admitted: Vec<(Admission, &Publication)>,
@@ -158,9 +156,16 @@ impl Publisher {
         };
         let (cluster, ends) = self.begin(deadline).await?;
         let shard_of = |channel: &ChannelName| cluster.shards.shard_of(channel.hash64());
+        let shard = shard_of(&first.channel);
+        if admitted
+            .iter()
+            .any(|(_, one)| shard_of(&one.channel) != shard)
+        {
+            return Err(LogError::NoLeader { shard });
+        }
         let submission = Submission {
             cluster,
-            shard: shard_of(&first.channel),
+            shard,
             ends,
         };
         // One draw tells this sending from any other of the same numbers.
@@ -169,7 +174,6 @@ impl Publisher {
         };
         let tells_clients = self.tells_clients_apart();
         let publishes = admitted.iter().map(|(admission, publication)| {
-            assert_eq!(shard_of(&publication.channel), submission.shard);
             let Admission { client, stream, .. } = *admission;
             let stamp = Stamp {
                 producer: stream.producer,

@@ -317,3 +317,39 @@ async fn deleting_says_whether_there_was_something() {
             .existed
     );
 }
+
+#[tokio::test]
+async fn a_packet_of_several_shards_is_not_sent() {
+    let config = MemoryConfig {
+        cluster: ClusterId::new(7),
+        shards: ShardCount::new(4).unwrap(),
+        settings: Settings::default(),
+    };
+    let log = MemoryLog::start(config, Env::system());
+    let publisher = Publisher::new(log.clone(), Env::system());
+    let all: Vec<_> = (0..20)
+        .map(|it| publication(&format!("/{it}"), "x"))
+        .collect();
+    let admitted = (1..).zip(&all).map(|(sequence, one)| {
+        let stream = Stream {
+            producer: ProducerId([3; 16]),
+            sequence,
+            previous: None,
+        };
+        (
+            publisher.admit_numbered(ClientAddress::UNKNOWN, stream, one),
+            one,
+        )
+    });
+    let results = publisher
+        .publish_admitted(admitted.collect(), DEADLINE)
+        .await;
+    assert_eq!(results.len(), all.len());
+    for result in results {
+        assert!(matches!(
+            result,
+            Err(PublishError::Log(LogError::NoLeader { .. }))
+        ));
+    }
+    log.close().await;
+}

@@ -151,7 +151,13 @@ impl Publishing {
         self.last = sequence;
         let channel = request.channel.clone();
         let bytes = request.data.len();
-        let publication = match check(&self.broker, &self.who, request).await {
+        let checked = tokio::select! {
+            biased;
+            checked = check(&self.broker, &self.who, request) => checked,
+            // Those before it do not wait for the back end that is asked about it.
+            never = self.queue.go_on() => match never {},
+        };
+        let publication = match checked {
             Ok(publication) => publication,
             // What passes, with another token or another try, ends the stream: behind a later number this one could not be sent again.
             Err(rejection)

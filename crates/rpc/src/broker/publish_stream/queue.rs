@@ -8,6 +8,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    convert::Infallible,
     future::pending,
     sync::Arc,
     time::Duration,
@@ -48,6 +49,16 @@ struct Packet {
     admissions: Vec<Admission>,
     /// When the first of them has to be answered.
     ends: Option<Duration>,
+}
+
+impl Packet {
+    /// Whether one that has to be answered at `ends` loses little of its time by going with these, or these of theirs.
+    fn has_time_for(&self, ends: Option<Duration>) -> bool {
+        match (self.ends, ends) {
+            (Some(own), Some(other)) => own.abs_diff(other) <= limits::STREAM_PACKET_SLACK,
+            (own, other) => own == other,
+        }
+    }
 }
 
 /// A packet that was handed on, and what came of each in it.
@@ -117,7 +128,7 @@ impl Queue {
         self.entries.len() < limits::STREAM_IN_FLIGHT_MAX && self.bytes < limits::STREAM_BYTES_MAX
     }
 
-    /// Takes a publish, or why it may not be handed on. It goes with the next call of [`Queue::next`].
+    /// Takes a publish, or why it may not be handed on. It goes once [`Queue::next`] or [`Queue::go_on`] is polled.
     pub(super) fn push(
         &mut self,
         sequence: u64,
@@ -155,16 +166,29 @@ impl Queue {
             if !answered.is_empty() {
                 return answered;
             }
-            tokio::select! {
-                biased;
-                Some((orders, outcomes)) = self.on_their_way.next() => {
-                    self.away -= orders.len();
-                    for ((place, order), outcome) in orders.into_iter().zip(outcomes) {
-                        self.entry(place).state = State::Back(order, outcome);
-                    }
+            self.wait().await;
+        }
+    }
+
+    /// Hands on what was taken and notes what comes of it, for as long as it is polled: while nobody can be answered.
+    pub(super) async fn go_on(&mut self) -> Infallible {
+        loop {
+            self.hand_on();
+            self.wait().await;
+        }
+    }
+
+    /// Until a packet is back, or the pause is over.
+    async fn wait(&mut self) {
+        tokio::select! {
+            biased;
+            Some((orders, outcomes)) = self.on_their_way.next() => {
+                self.away -= orders.len();
+                for ((place, order), outcome) in orders.into_iter().zip(outcomes) {
+                    self.entry(place).state = State::Back(order, outcome);
                 }
-                () = over(self.pause.as_mut()) => self.pause = None,
             }
+            () = over(self.pause.as_mut()) => self.pause = None,
         }
     }
 
@@ -272,8 +296,9 @@ impl Queue {
             let publisher = &self.broker.publisher;
             let admission = publisher.admit_numbered(self.client, order.stream, &order.publication);
             let (shard, alone) = (order.shard, !admission.is_immediate());
-            if alone && let Some(before) = packets.remove(&shard) {
-                self.send(before);
+            let joins = |before: &Packet| !alone && before.has_time_for(ends);
+            if packets.get(&shard).is_some_and(|before| !joins(before)) {
+                self.send(packets.remove(&shard).expect("just seen"));
             }
             let packet = packets.entry(shard).or_default();
             packet.orders.push((place, order));
@@ -358,5 +383,22 @@ async fn over(pause: Option<&mut BoxFuture<'static, ()>>) {
     match pause {
         Some(pause) => pause.await,
         None => pending().await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_whose_time_is_nearly_over_takes_no_fresh_one_along() {
+        let at = |ms| Some(Duration::from_millis(ms));
+        let ending = |ends| Packet {
+            ends,
+            ..Packet::default()
+        };
+        assert!(ending(None).has_time_for(None) && ending(at(1_000)).has_time_for(at(1_010)));
+        assert!(!ending(at(1_000)).has_time_for(None) && !ending(None).has_time_for(at(1_000)));
+        assert!(!ending(at(1_000)).has_time_for(at(9_000)));
     }
 }
