@@ -21,8 +21,10 @@ use halley_shard::{Received, Revision};
 use crate::{
     Connecting, Sessions,
     changes::Outcome,
+    connect::Quiet,
     limits::{COHORT_PLACES_KEPT, COHORT_PLACES_USED},
     numbers::Shown,
+    reading::place_of,
     seats::Word,
     sessions::Kept,
     settling::Settling,
@@ -168,14 +170,20 @@ impl<T> Cohort<T> {
             return;
         };
         let state = std::mem::replace(&mut self.turns[number].state, State::Nobody);
+        let lacks = self.turns[number].lacks;
         self.free.push(number);
         let Member {
             mut connecting,
+            at,
             after,
             duty,
             with,
             ..
         } = member;
+        if matches!(state, State::Waits | State::Overdue) && lacks == self.recent.end() {
+            let to = place_of(self.recent.cluster, &self.recent.subscription.cursor());
+            connecting.quiet = Quiet::of(self.kind.interests.iter(), &at.places, to);
+        }
         match duty {
             Duty::Settle => drop(Settling::new(
                 &self.kept.changes,

@@ -4,6 +4,7 @@
 //! and asks again, wherever, is given the same once more.
 
 mod begin;
+mod quiet;
 
 use std::{sync::Arc, time::Duration};
 
@@ -29,6 +30,7 @@ use crate::{
 
 use begin::is_far;
 pub(crate) use begin::{Begin, came};
+pub(crate) use quiet::Quiet;
 
 /// A request for events.
 #[derive(Clone, Debug)]
@@ -81,6 +83,8 @@ pub struct Connecting {
     pub(crate) received: Option<Box<(Received, Received)>>,
     /// What was found of its session already, and is not asked again.
     pub(crate) looked: Option<Box<Result<Record, Refused>>>,
+    /// How far it had waited in vain when it had to begin again.
+    pub(crate) quiet: Option<Box<Quiet>>,
     /// It counts among those of its kind that are in no cohort.
     pub(crate) alone: Option<Counted>,
     /// There was a session when it came.
@@ -163,6 +167,7 @@ impl Sessions {
             shown,
             received: None,
             looked: None,
+            quiet: None,
             alone: None,
             is_known: false,
             word: OwnWord::default(),
@@ -201,7 +206,7 @@ impl Connecting {
     pub(crate) fn ask_again(&mut self, request: &str, shown: i64) {
         let clock = &self.sessions.env().clock;
         request.clone_into(&mut self.asked.request);
-        self.asked.shown = shown;
+        (self.asked.shown, self.quiet) = (shown, None);
         (self.began, self.node_ms) = (clock.monotonic(), clock.wall_ms());
         (self.received, self.word, self.is_answered) = (None, OwnWord::default(), false);
     }
@@ -251,7 +256,7 @@ impl Connecting {
                     }
                 }
                 By::Itself(reading) => {
-                    let (reading, as_of) = (reading.take(), begun.record.as_of);
+                    let as_of = begun.record.as_of;
                     let waiting = self.by_itself(reading, as_of, &mut begun.settling);
                     break Box::pin(waiting).await?;
                 }
@@ -292,6 +297,9 @@ impl Connecting {
             return Ok(Err(Answered::default()));
         }
         let settling = self.settling(&begin);
+        if let (Some(quiet), Some(session)) = (&self.quiet, record.session.as_deref()) {
+            quiet.move_on(&mut begin, session, self.kept.shard);
+        }
         let by = self.look_out(&record, &begin).await?;
         Ok(Ok(Box::new(Begun {
             record,
@@ -307,14 +315,22 @@ impl Connecting {
             record,
             as_of,
             mut settling,
-            by,
+            mut by,
         } = begun;
+        let quiet = match waited {
+            Waited::Changed => by.quiet_until(self.sessions.cluster()?),
+            Waited::Given(..) | Waited::Over(_) => None,
+        };
         // Others that wait for the same go on.
         drop(by);
         let begin = Begin {
             as_of,
             ..self.begin(&record)?
         };
+        if let (Some(to), Some(from), Some(session)) = (quiet, &begin.from, &record.session) {
+            let interests = session.subscriptions.iter().map(|one| &one.interest);
+            self.quiet = Quiet::of(interests, from, to);
+        }
         let confirms = self.asked.name.habits.acks;
         let (given, place) = match waited {
             Waited::Changed => return Ok(None),

@@ -314,6 +314,11 @@ impl Reading {
         !self.given.is_empty()
     }
 
+    /// Up to where there is nothing to give, unless there is something.
+    pub(crate) fn quiet_until(&mut self) -> Option<Place> {
+        (!self.has_any()).then(|| place_of(self.cluster, &self.subscription.cursor()))
+    }
+
     /// Whether this node has yet to look at all that it has, to get what is read, or to come as far as the client is.
     pub(crate) fn is_behind(&self) -> bool {
         !self.subscription.is_idle()

@@ -39,6 +39,17 @@ pub(crate) enum Waited {
     Over(Option<Place>),
 }
 
+impl By {
+    /// Up to where there was nothing for whoever has waited by it, if that is known.
+    pub(crate) fn quiet_until(&mut self, cluster: Cluster) -> Option<Place> {
+        match self {
+            Self::Others(lookout) => lookout.place().map(|place| place_of(cluster, &place)),
+            Self::Itself(reading) => reading.as_mut()?.quiet_until(),
+            Self::Nothing(_) => None,
+        }
+    }
+}
+
 impl From<Word> for Waited {
     fn from(word: Word) -> Self {
         match word {
@@ -128,13 +139,10 @@ impl Connecting {
         &mut self,
         record: &Record,
         as_of: &Places,
-        others: By,
+        mut others: By,
     ) -> Result<By, Refused> {
         let cluster = self.sessions.cluster()?;
-        let place = match &others {
-            By::Others(lookout) => lookout.place().map(|place| place_of(cluster, &place)),
-            By::Itself(_) | By::Nothing(_) => None,
-        };
+        let place = others.quiet_until(cluster);
         // Those that wait for the same go on.
         drop(others);
         if place.is_some() && self.left().is_zero() {
@@ -183,14 +191,14 @@ impl Connecting {
     /// Waits by itself, with a record `as_of` there.
     pub(crate) async fn by_itself(
         &self,
-        mut reading: Option<Box<Reading>>,
+        reading: &mut Option<Box<Reading>>,
         as_of: Revision,
         settling: &mut Option<Box<Settling>>,
     ) -> Result<Box<Waited>, Refused> {
-        if let Some(waited) = self.events(&mut reading, settling).await {
+        if let Some(waited) = self.events(reading, settling).await {
             return Ok(Box::new(waited));
         }
-        let Some(reading) = reading else {
+        let Some(reading) = reading.take() else {
             let places = self.sessions.cluster()?.shards.ids();
             let here = self.kept.seats.told().max(as_of);
             let place = places.map(|shard| (shard == self.kept.shard).then_some(here));

@@ -17,7 +17,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Kind {
     /// Sorted.
-    interests: Vec<Interest>,
+    pub(super) interests: Vec<Interest>,
     /// Where their records are.
     shard: ShardId,
     pub(super) acks: bool,

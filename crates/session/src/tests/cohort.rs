@@ -4,6 +4,10 @@ mod serving;
 
 use std::task::Waker;
 
+use futures_util::{
+    FutureExt as _,
+    future::{BoxFuture, join_all},
+};
 use halley_log::limits::FEED_ENTRIES_MAX;
 use halley_shard::{Retention, limits::SESSION_MS};
 
@@ -293,4 +297,49 @@ async fn a_member_hears_of_what_was_asked_elsewhere_before_it_is_answered() {
         told.extend(client.ask(&nodes, 0, LONG).await);
         assert_eq!(told, ["/b=2", "/a=3"], "{acks}");
     }
+}
+
+/// A pattern's reader is told of a gap if anything was deleted behind its cursor, so that has to keep up.
+#[tokio::test(start_paused = true)]
+async fn who_subscribes_while_he_waits_hears_of_nothing_that_others_have_deleted() {
+    for acks in [true, false] {
+        for shards in [1, 4] {
+            subscribes_while_he_waits(&nodes(shards), acks, 1).await;
+            subscribes_while_he_waits(&nodes(shards), acks, 3).await;
+            subscribes_while_he_waits(&nodes(shards).in_cohorts(), acks, 3).await;
+        }
+    }
+}
+
+async fn subscribes_while_he_waits(nodes: &Nodes, acks: bool, count: usize) {
+    let mut clients = Vec::new();
+    for _ in 0..count {
+        let client = Client::new(nodes, acks).await;
+        nodes.subscribe(0, &client.name, &["/room/*"]).await;
+        clients.push(client);
+    }
+    let names: Vec<_> = clients.iter().map(|client| client.name).collect();
+    let mut all_hear = async |expected: &str, meanwhile: BoxFuture<'_, ()>| {
+        let asking = clients.iter_mut().map(|client| client.ask(nodes, 0, LONG));
+        let (told, ()) = tokio::join!(join_all(asking), settle().then(|()| meanwhile));
+        assert_eq!(told, vec![[expected]; count], "{acks}");
+    };
+    for data in 1..=2 {
+        let publishing = Box::pin(nodes.publish("/a", data).map(drop));
+        all_hear(&format!("/a={data}"), publishing).await;
+    }
+    let meanwhile = async {
+        for other in (0..64).map(|one| format!("/theirs/{one}")) {
+            nodes.publish(&other, 0).await;
+            let other = ChannelName::parse(&other).unwrap();
+            nodes.publisher.delete(other, LONG).await.unwrap();
+        }
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        for name in &names {
+            nodes.subscribe(1, name, &["/b"]).await;
+        }
+        // Before the node that they wait at has heard of that.
+        nodes.publish("/b", 3).await;
+    };
+    all_hear("/b=3", Box::pin(meanwhile)).await;
 }
