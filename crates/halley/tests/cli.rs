@@ -10,6 +10,8 @@ mod events;
 mod local;
 #[path = "cli/paper.rs"]
 mod paper;
+#[path = "cli/sessions.rs"]
+mod sessions;
 mod support;
 
 use std::{

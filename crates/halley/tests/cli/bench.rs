@@ -1,6 +1,6 @@
 //! `halley bench` against a real cluster: its numbers agree with each other.
 
-use super::*;
+use super::{support::process::Announced, *};
 
 /// Runs a bench that must succeed. Gives its one object.
 async fn bench(arguments: &[&str], dev: &Dev) -> Value {
@@ -29,20 +29,24 @@ fn number(measured: &Value, member: &str) -> u64 {
     number.unwrap_or_else(|| panic!("{member} is no number: {measured}"))
 }
 
+pub(super) async fn sessions_are_served(node: &Announced) {
+    until(
+        "sessions, which a new cluster has after a while",
+        async || {
+            let hello = json!([{"channel": "/meta/handshake", "version": "1.0"}]).to_string();
+            let path = format!("/bayeux?jsonp=f&message={}", hello.replace('"', "%22"));
+            let answer = http::get(node.http, &path, &[]).await.ok()?;
+            (answer.status == 200).then_some(())
+        },
+    )
+    .await;
+}
+
 #[tokio::test]
 async fn every_bench_counts_what_it_did_and_leaves_nothing() {
     let dev = Dev::start(1, &["--no-stocks"]).await;
     for node in &dev.nodes {
-        until(
-            "sessions, which a new cluster has after a while",
-            async || {
-                let hello = json!([{"channel": "/meta/handshake", "version": "1.0"}]).to_string();
-                let path = format!("/bayeux?jsonp=f&message={}", hello.replace('"', "%22"));
-                let answer = http::get(node.http, &path, &[]).await.ok()?;
-                (answer.status == 200).then_some(())
-            },
-        )
-        .await;
+        sessions_are_served(node).await;
     }
     let (rate, window, grpc, paced, http, storm, latency) = tokio::join!(
         bench(

@@ -1,0 +1,89 @@
+//! Thousands of CometD's clients at one node, by `halley bench`: what they are given, and what they take.
+
+use std::time::Duration;
+
+use super::{support::process::Announced, *};
+
+/// Users of the experiment of 2007.
+const USERS: u64 = 1_000;
+/// So many more tell what one takes.
+const MORE: u64 = 10_000;
+/// Of memory, for a session with its waiting request.
+const BYTES_EACH: u64 = 2_048;
+
+/// Clients that confirm, of a channel of their own, with an event every so many seconds until they are told to end.
+struct Crowd {
+    bench: Process,
+    result: Scratch,
+}
+
+impl Crowd {
+    /// Waits until so many `events` were published for them.
+    async fn gather(node: &Announced, (readers, seconds): (u64, f64), events: u64) -> Self {
+        let mut command = halley(&["bench", "subscribe", "--transport=bayeux", "--output=json"]);
+        command.args(["--seconds=600", &format!("--rate={}", 1.0 / seconds)]);
+        command.args([
+            format!("--readers={readers}"),
+            format!("--below=/{readers}"),
+        ]);
+        command.args([
+            "--server",
+            &node.grpc.to_string(),
+            "--http",
+            &node.http.to_string(),
+        ]);
+        let result = Scratch::new();
+        command.stdout(std::fs::File::create(result.path()).expect("creates"));
+        let bench = Process::start(command);
+        until("their events", async || {
+            let (server, own) = (node.grpc.to_string(), format!("/{readers}/**"));
+            let listed = run(&["channels", &own, "--output=json", "--server", &server]).await;
+            let channel = stdout(&listed).lines().next().map(line)?;
+            (channel["events"].as_u64().expect("a count") >= events).then_some(())
+        })
+        .await;
+        Self { bench, result }
+    }
+
+    /// Ends it: each of its `readers` has had every event, once and in order.
+    async fn end(mut self, readers: u64) {
+        self.bench.signal(Signal::INT);
+        let ended = self.bench.end().await;
+        assert_eq!(ended.code(), Some(0), "{}", self.bench.said());
+        let measured = line(&std::fs::read_to_string(self.result.path()).expect("reads"));
+        let number = |member: &str| measured[member].as_u64().expect(member);
+        let wrong = ["lost", "doubled", "out_of_order"].map(number);
+        assert_eq!(wrong, [0; 3], "{measured}");
+        assert!(number("publishes") > 0, "{measured}");
+        assert_eq!(number("deliveries"), readers * number("publishes"));
+    }
+}
+
+async fn metric(node: &Announced, name: &str) -> u64 {
+    let metrics = http::get(node.ops, "/metrics", &[]).await.expect("metrics");
+    let text = String::from_utf8_lossy(&metrics.body);
+    let value = text.lines().find_map(|line| line.strip_prefix(name));
+    value.map_or(0, |value| value.trim().parse().expect("a count"))
+}
+
+#[tokio::test]
+async fn a_thousand_lose_nothing_and_ten_thousand_more_take_two_kibibytes_each() {
+    let dev = Dev::told(1, 0, &["--no-stocks"], &[("HALLEY_SHARDS", "1")]).await;
+    let node = &dev.nodes[0];
+    bench::sessions_are_served(node).await;
+    let process = halley_load::Process { pid: node.pid };
+    let users = Crowd::gather(node, (USERS, 1.0), 4).await;
+    let settled = process.steady_memory(Duration::from_secs(1));
+    let before = settled.expect("it runs").resident;
+    let more = Crowd::gather(node, (MORE, 5.0), 2).await;
+    // What their coming took is given back by and by.
+    until("no more than their share of memory", async || {
+        let now = process.memory().expect("it runs").resident;
+        let are_there = metric(node, "halley_sessions_together").await == USERS + MORE;
+        (are_there && now <= before + MORE * BYTES_EACH).then_some(())
+    })
+    .await;
+    more.end(MORE).await;
+    users.end(USERS).await;
+    assert_eq!(dev.stop().await.code(), Some(0));
+}
