@@ -327,10 +327,7 @@ impl Connecting {
             as_of,
             ..self.begin(&record)?
         };
-        if let (Some(to), Some(from), Some(session)) = (quiet, &begin.from, &record.session) {
-            let interests = session.subscriptions.iter().map(|one| &one.interest);
-            self.quiet = Quiet::of(interests, from, to);
-        }
+        self.note_quiet(&record, &begin, quiet);
         let confirms = self.asked.name.habits.acks;
         let (given, place) = match waited {
             Waited::Changed => return Ok(None),
@@ -381,6 +378,14 @@ impl Connecting {
         }
         let noted = self.note_given(&begin, &place).await?;
         Ok(noted.then_some(answered))
+    }
+
+    /// It has waited in vain from `begin` up to `quiet`, if that is known, and begins again.
+    fn note_quiet(&mut self, record: &Record, begin: &Begin, quiet: Option<Place>) {
+        if let (Some(to), Some(from), Some(session)) = (quiet, &begin.from, &record.session) {
+            let interests = session.subscriptions.iter().map(|one| &one.interest);
+            self.quiet = Quiet::of(interests, from, to);
+        }
     }
 
     /// When it came, once that is known; of a client that confirms it does not matter.

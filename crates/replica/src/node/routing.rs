@@ -119,17 +119,7 @@ impl Node {
             match route.action(clock.monotonic()) {
                 Action::Done(result) => return result.map(|reply| vec![reply]),
                 Action::SleepUntil(until) => {
-                    let left = until.saturating_sub(clock.monotonic());
-                    tokio::select! {
-                        biased;
-                        leader = shard.group.leader_changed(known) => {
-                            known = leader;
-                        }
-                        () = self.reach.is_given_up(group, clock.as_ref()), if !route.may_be_stored() => {
-                            return Err(LogError::NoMajority { shard: id });
-                        }
-                        () = clock.sleep(left) => {}
-                    }
+                    known = self.pause(&shard, &route, known, until).await?;
                     tried.clear();
                     if clock.monotonic() < ends {
                         route.lead(first(known));
@@ -159,6 +149,29 @@ impl Node {
                     }
                 }
             }
+        }
+    }
+
+    /// Waits `until` then, or for another leader than the `known` one; who is known then.
+    ///
+    /// # Errors
+    /// There is no majority to wait for, and nothing was stored on this `route`.
+    async fn pause(
+        &self,
+        shard: &Shard,
+        route: &Route,
+        known: Option<NodeId>,
+        until: Duration,
+    ) -> Result<Option<NodeId>, LogError> {
+        let clock = self.env.clock.as_ref();
+        let left = until.saturating_sub(clock.monotonic());
+        tokio::select! {
+            biased;
+            leader = shard.group.leader_changed(known) => Ok(leader),
+            () = self.reach.is_given_up(shard.group.id(), clock), if !route.may_be_stored() => {
+                Err(LogError::NoMajority { shard: shard.id })
+            }
+            () = clock.sleep(left) => Ok(known),
         }
     }
 
