@@ -83,10 +83,10 @@ mod tests {
 
     use super::*;
 
-    fn counts(commands: Vec<Bytes>) -> Vec<usize> {
-        let packets: Vec<_> = Packet::cut(commands.clone()).collect();
+    fn counts(commands: &[Bytes]) -> Vec<usize> {
+        let packets: Vec<_> = Packet::cut(commands.to_vec()).collect();
         let again = packets.iter().flat_map(|packet| packet.commands.iter());
-        assert!(again.eq(&commands), "all of them, in order");
+        assert!(again.eq(commands), "all of them, in order");
         packets.iter().map(|packet| packet.commands.len()).collect()
     }
 
@@ -94,11 +94,11 @@ mod tests {
     fn commands_are_cut_where_an_entry_is_full() {
         let most = limits::PACK_PUBLISHES_MAX;
         let tick = codec::encode_command(&Command::Tick);
-        assert_eq!(counts(vec![tick; 2 * most + 1]), [most, most, 1]);
+        assert_eq!(counts(&vec![tick; 2 * most + 1]), [most, most, 1]);
         let of = |bytes: usize| Bytes::from(vec![0; bytes]);
         let half = limits::PACK_BYTES_MAX / 2;
-        let mixed = vec![of(half), of(half), of(1), of(3 * half), of(0), of(0)];
-        assert_eq!(counts(mixed), [2, 1, 1, 2]);
-        assert_eq!(counts(Vec::new()), [0; 0]);
+        let mixed = [of(half), of(half), of(1), of(3 * half), of(0), of(0)];
+        assert_eq!(counts(&mixed), [2, 1, 1, 2]);
+        assert_eq!(counts(&[]), [0; 0]);
     }
 }

@@ -24,7 +24,6 @@ use crate::{
     connect::Quiet,
     limits::{COHORT_PLACES_KEPT, COHORT_PLACES_USED},
     numbers::Shown,
-    reading::place_of,
     seats::Word,
     sessions::Kept,
     settling::Settling,
@@ -180,8 +179,9 @@ impl<T> Cohort<T> {
             with,
             ..
         } = member;
-        if matches!(state, State::Waits | State::Overdue) && lacks == self.recent.end() {
-            let to = place_of(self.recent.cluster, &self.recent.subscription.cursor());
+        if matches!(state, State::Waits | State::Overdue)
+            && let Some(to) = self.recent.quiet_until(lacks)
+        {
             connecting.quiet = Quiet::of(self.kind.interests.iter(), &at.places, to);
         }
         match duty {

@@ -1,6 +1,6 @@
 //! The newest events of a cohort, numbered: as many as one answer may have, for as long as a member lacks them.
 //!
-//! Invariant: they are all events of the subscription between `since` and its cursor, and no gap lies there.
+//! Invariant: they are all events of the subscription between `since` and its cursor, and no gap lies there, until one is found.
 
 use std::collections::VecDeque;
 
@@ -9,7 +9,7 @@ use halley_log::Cluster;
 use halley_shard::{Budget, Cursor, Event, Retained as _};
 
 use super::Apart;
-use crate::reading::Wants;
+use crate::reading::{Place, Wants, place_of};
 
 #[derive(Debug)]
 pub(super) struct Recent {
@@ -20,6 +20,8 @@ pub(super) struct Recent {
     /// The number of the first.
     first: u64,
     bytes: usize,
+    /// The subscription has passed a gap, and events behind it that are not among these.
+    has_gap: bool,
 }
 
 impl Recent {
@@ -32,6 +34,7 @@ impl Recent {
             events: VecDeque::new(),
             first: 0,
             bytes: 0,
+            has_gap: false,
         }
     }
 
@@ -55,7 +58,11 @@ impl Recent {
     pub(super) fn take(&mut self, budget: Budget) -> Result<(), Apart> {
         for delivery in self.subscription.take(budget).map_err(|_| Apart)? {
             // What is gone may differ from reader to reader.
-            self.bytes += event(&delivery).ok_or(Apart)?.retained_bytes();
+            let Some(event) = event(&delivery) else {
+                self.has_gap = true;
+                return Err(Apart);
+            };
+            self.bytes += event.retained_bytes();
             self.events.push_back(delivery);
         }
         while self.events.len() > budget.items.max(1)
@@ -64,6 +71,12 @@ impl Recent {
             self.forget_first();
         }
         Ok(())
+    }
+
+    /// Up to where there is nothing for whoever lacks those from this `number` on; nothing where there is something.
+    pub(super) fn quiet_until(&mut self, number: u64) -> Option<Place> {
+        let is_quiet = number == self.end() && !self.has_gap;
+        is_quiet.then(|| place_of(self.cluster, &self.subscription.cursor()))
     }
 
     /// Lets go of those before this number.

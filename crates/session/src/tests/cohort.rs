@@ -343,3 +343,26 @@ async fn subscribes_while_he_waits(nodes: &Nodes, acks: bool, count: usize) {
     };
     all_hear("/b=3", Box::pin(meanwhile)).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_gap_that_ends_a_cohort_is_told_with_what_is_behind_it() {
+    for acks in [true, false] {
+        let nodes = nodes(1).in_cohorts();
+        let mut client = Client::new(&nodes, acks).await;
+        nodes.subscribe(0, &client.name, &["/room/*"]).await;
+        client.hear(&nodes, 1).await;
+        client.hear(&nodes, 2).await;
+        let anew = async {
+            settle().await;
+            let own = ChannelName::parse("/a").unwrap();
+            nodes.publisher.delete(own, LONG).await.unwrap();
+            nodes.publish("/a", 3).await;
+        };
+        let (mut told, ()) = tokio::join!(client.ask(&nodes, 0, LONG), anew);
+        told.extend(client.ask(&nodes, 0, LONG).await);
+        assert!(
+            told.ends_with(&["/a!", "/a=3"].map(String::from)),
+            "{told:?}"
+        );
+    }
+}
