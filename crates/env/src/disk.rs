@@ -34,6 +34,8 @@ pub trait DiskFile: Debug + Send + Sync {
     fn sync_unhurried(&self) -> io::Result<()> {
         self.sync_data()
     }
+    /// Says that what is durable of it will hardly be read: the system may have the memory back in which it keeps that.
+    fn uncache(&self) {}
     /// Length in bytes.
     ///
     /// # Errors

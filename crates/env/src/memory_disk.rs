@@ -51,6 +51,7 @@ struct State {
     /// Counts power cuts: what was opened in an earlier one is dead.
     generation: u64,
     operations: u64,
+    uncached: u64,
     /// The number of operations after which everything fails.
     fails_after: Option<u64>,
     /// Nothing more can be opened.
@@ -69,6 +70,7 @@ impl State {
             locked: BTreeSet::new(),
             generation: 0,
             operations: 0,
+            uncached: 0,
             fails_after: None,
             out_of_descriptors: false,
         }
@@ -229,6 +231,12 @@ impl MemoryDisk {
     #[must_use]
     pub fn operations(&self) -> u64 {
         self.state().operations
+    }
+
+    /// How often it was said of a file that it [will hardly be read](crate::DiskFile::uncache).
+    #[must_use]
+    pub fn uncached(&self) -> u64 {
+        self.state().uncached
     }
 
     /// Damages a file that is there: flips its bit number `bit`; beyond its end nothing happens.

@@ -99,6 +99,11 @@ impl DiskFile for Named {
         Ok(())
     }
 
+    #[cfg(target_os = "linux")]
+    fn uncache(&self) {
+        let _only_advice = rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::DontNeed);
+    }
+
     fn length(&self) -> io::Result<u64> {
         DiskFile::length(&self.file).map_err(about(&self.path))
     }

@@ -3,7 +3,7 @@
 //! Invariant: `apply` reads its arguments and this state and nothing else; refusals are values; the same
 //! commands give the same state, to the byte of its snapshot.
 
-use std::sync::Arc;
+use std::{hint::black_box, sync::Arc};
 
 use crate::{
     Change, Changes, ChannelInfo, ChannelName, ChannelPage, ChannelPattern, ClientAddress, Command,
@@ -136,6 +136,14 @@ impl Shard {
     ) -> (Vec<Reply>, Changes) {
         self.pass(now);
         let mut offers = &publishes.offers[..];
+        // Their channels are far from the processor as a rule. Here it fetches several at a time, and below one by one.
+        for offer in offers {
+            black_box(
+                self.windows
+                    .window_of(offer.channel)
+                    .map(|(_, it)| it.next_offset()),
+            );
+        }
         let mut news = News(Vec::with_capacity(offers.len()));
         let replies = publishes.heads.iter().map(|head| {
             let own = offers

@@ -57,6 +57,10 @@ impl DiskFile for Opened {
         Ok(())
     }
 
+    fn uncache(&self) {
+        lock(&self.shared).uncached += 1;
+    }
+
     fn length(&self) -> io::Result<u64> {
         let _state = self.state()?;
         Ok(self.inode.content().written().length())

@@ -24,6 +24,8 @@ const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
 const BUFFER_KEPT_MAX: usize = 2 * BATCH_BYTES_MAX;
 /// While a segment is filled, the keeper is asked so many times to go on with what is left to be done.
 const TURNS: u64 = 16;
+/// So many full segments stay in the system's memory, for followers that lag. Older ones are read at a start, or never.
+const CACHED_SEGMENTS: u64 = 2;
 
 /// Where the next frame goes.
 #[derive(Debug)]
@@ -256,6 +258,8 @@ impl Committer {
             end,
             number: number + 1,
         };
+        let old = segment.checked_sub(CACHED_SEGMENTS + 1);
+        keeper.uncache(old.and_then(|old| self.shared.state().files.get(&old).cloned()));
         keeper.want(segment + 1);
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! The work on files that nobody waits for: the next segment made ready, old ones removed.
+//! The work on files that nobody waits for: the next segment made ready, old ones taken out of the system's memory, and removed.
 //!
 //! The next segment is made in steps, while the newest one is filled: all of it written at once would hold up the log's own
 //! syncs for as long as that takes.
@@ -39,6 +39,8 @@ pub(super) struct Desk {
     /// Held while a segment is being made: whoever needs it then waits for that instead of making another.
     spare: Mutex<Spare>,
     remove: Mutex<VecDeque<u64>>,
+    /// A segment that will hardly be read.
+    old: Mutex<Option<Arc<dyn DiskFile>>>,
     /// Something is left to be done later: the rest of a segment, or what there was no descriptor for.
     undone: AtomicBool,
 }
@@ -76,6 +78,7 @@ impl Keeper {
             segment_bytes,
             spare: Mutex::default(),
             remove: Mutex::default(),
+            old: Mutex::default(),
             undone: AtomicBool::new(false),
         });
         let mine = Arc::clone(&desk);
@@ -83,6 +86,8 @@ impl Keeper {
             if shared.is_ended() {
                 return;
             }
+            let old = mine.old().take();
+            old.into_iter().for_each(|old| old.uncache());
             if let Err(error) = mine.make_ready().and_then(|()| mine.remove_old()) {
                 shared.fail(&error);
             }
@@ -95,6 +100,11 @@ impl Keeper {
     pub(super) fn want(&self, number: u64) {
         self.desk.spare().wanted = Some(number);
         self.worker.wake();
+    }
+
+    /// Has the system give back, with the next step, the memory in which it keeps a segment.
+    pub(super) fn uncache(&self, file: Option<Arc<dyn DiskFile>>) {
+        *self.desk.old() = file;
     }
 
     /// Asks for these segments, the oldest first, to be removed.
@@ -150,6 +160,12 @@ impl Keeper {
 impl Desk {
     fn spare(&self) -> MutexGuard<'_, Spare> {
         self.spare.lock().expect("making a file does not panic")
+    }
+
+    fn old(&self) -> MutexGuard<'_, Option<Arc<dyn DiskFile>>> {
+        self.old
+            .lock()
+            .expect("putting a file there does not panic")
     }
 
     fn remove(&self) -> MutexGuard<'_, VecDeque<u64>> {

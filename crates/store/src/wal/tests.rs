@@ -149,3 +149,17 @@ fn content(disk: &dyn Disk, path: &Path) -> Vec<u8> {
     file.read_at(&mut bytes, 0).unwrap();
     bytes
 }
+
+#[tokio::test]
+async fn all_but_the_newest_segments_leave_the_systems_memory_and_can_be_read() {
+    const ENTRY: usize = 40 * 1024;
+    let (disk, place) = Place::memory(64 * 1024);
+    let wal = place.open();
+    // Each in a segment of its own.
+    for index in 0..8 {
+        put(&wal, A, index..index + 1, ENTRY).await;
+        tokio::task::yield_now().await;
+        assert_eq!(disk.uncached(), index.saturating_sub(2), "{index}");
+    }
+    assert_eq!(all(&wal, A), entries(A, 0..8, ENTRY));
+}
