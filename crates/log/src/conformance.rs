@@ -71,7 +71,7 @@ where
 {
     cases::orders_and_answers(&make(Wanted::Plain).await).await;
     cases::remembers_what_it_answered(&make(Wanted::Plain).await).await;
-    cases::delivers_many(&make(Wanted::Plain).await).await;
+    cases::takes_many_at_once(&make(Wanted::Plain).await).await;
     cases::refuses_unreadable_commands(&make(Wanted::Plain).await).await;
     cases::reads_wait_for_their_revision(&make(Wanted::Plain).await).await;
     cases::barrier_covers_what_was_acknowledged(&make(Wanted::Plain).await).await;

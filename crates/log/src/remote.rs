@@ -380,7 +380,7 @@ impl ShardLog for RemoteLog {
     }
 
     /// [`RemoteLog::submit`] tries until the deadline by itself.
-    fn deliver<'a>(
+    fn submit_all<'a>(
         &'a self,
         shard: ShardId,
         commands: Vec<Bytes>,

@@ -96,7 +96,7 @@ pub trait ShardLog: Debug + Send + Sync + 'static {
 
     /// Has `commands` ordered and applied, each sent again where that is safe until `deadline`: who calls this need not try
     /// again. They set out in their order, together where the log can do that, and may overtake each other; a result for each.
-    fn deliver<'a>(
+    fn submit_all<'a>(
         &'a self,
         shard: ShardId,
         commands: Vec<Bytes>,

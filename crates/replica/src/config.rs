@@ -37,7 +37,7 @@ pub struct ReplicaConfig {
 pub struct Keeping {
     /// Bytes of a segment file of the log. 16 MiB.
     pub segment_bytes: u64,
-    /// Applied commands of a shard kept for followers; who is further behind begins anew. 65,536.
+    /// Applied commands of a shard kept for followers, publishes that came together as one; who is further behind begins anew. 65,536.
     pub feed_entries: usize,
     /// Least bytes of a shard's own log since its last snapshot that make another one due. 64 MiB.
     pub snapshot_bytes: u64,

@@ -151,14 +151,14 @@ impl ShardLog for Replica {
         Box::pin(self.node.submit(shard, command, deadline))
     }
 
-    fn deliver<'a>(
+    fn submit_all<'a>(
         &'a self,
         shard: ShardId,
         commands: Vec<Bytes>,
         deadline: Duration,
         _env: &'a Env,
     ) -> BoxFuture<'a, Vec<Result<Reply, LogError>>> {
-        Box::pin(self.node.deliver(shard, commands, deadline))
+        Box::pin(self.node.submit_all(shard, commands, deadline))
     }
 
     fn follow(&self, shard: ShardId) -> Box<dyn Following> {

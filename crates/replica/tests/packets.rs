@@ -54,9 +54,9 @@ fn offset(reply: Result<Reply, LogError>) -> u64 {
     }
 }
 
-async fn deliver(log: Arc<dyn ShardLog>, numbers: Range<u64>) {
+async fn submit_all(log: Arc<dyn ShardLog>, numbers: Range<u64>) {
     let env = cluster::env(numbers.start);
-    let replies = log.deliver(SHARD, numbered(numbers.clone()), DEADLINE, &env);
+    let replies = log.submit_all(SHARD, numbered(numbers.clone()), DEADLINE, &env);
     assert!(replies.await.into_iter().map(offset).eq(numbers));
 }
 
@@ -67,8 +67,8 @@ async fn a_thousand_commands_take_two_entries() {
     let (follower, gone) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.stop(gone).await;
     let before = cluster.lacks(leader, gone).await;
-    deliver(cluster.log(leader), 1..1_001).await;
-    deliver(cluster.log(follower), 1_001..2_001).await;
+    submit_all(cluster.log(leader), 1..1_001).await;
+    submit_all(cluster.log(follower), 1_001..2_001).await;
     assert_eq!(cluster.lacks(leader, gone).await - before, 4);
     cluster.assert_nobody_ended();
 }
@@ -79,10 +79,10 @@ async fn a_packet_outlives_its_leader_wherever_it_is() {
         let mut cluster = three(seed).await;
         let leader = cluster.leader().await;
         let other = (leader + 1) % 3;
-        let delivering = tokio::spawn(deliver(cluster.log(other), 1..301));
+        let submitting = tokio::spawn(submit_all(cluster.log(other), 1..301));
         tokio::time::sleep(Duration::from_millis(after_ms)).await;
         cluster.cut_power(leader).await;
-        delivering.await.expect("all are stored");
+        submitting.await.expect("all are stored");
         assert_eq!(cluster.publish(other, 1).await, 301, "and none twice");
         cluster.assert_nobody_ended();
     }

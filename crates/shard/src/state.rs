@@ -136,7 +136,7 @@ impl Shard {
     ) -> (Vec<Reply>, Changes) {
         self.pass(now);
         let mut offers = &publishes.offers[..];
-        // Their channels are far from the processor as a rule. Here it fetches several at a time, and below one by one.
+        // Loads their channels into the processor's cache. In this loop the loads overlap; while applying, each would wait.
         for offer in offers {
             black_box(
                 self.windows

@@ -1,4 +1,4 @@
-//! An entry that is applied from its bytes does what its commands do one by one, which is how earlier releases apply it.
+//! An entry that is applied from its bytes does what its commands do one by one.
 #![allow(clippy::unwrap_used, reason = "a test")]
 
 use bytes::Bytes;

@@ -116,15 +116,15 @@ pub(super) async fn remembers_what_it_answered(subject: &Subject) {
 }
 
 /// Commands that set out together are each stored once, and each has its own reply.
-pub(super) async fn delivers_many(subject: &Subject) {
+pub(super) async fn takes_many_at_once(subject: &Subject) {
     let channel = name("/many");
     let shard = subject.shard_of(&channel).await;
     let texts: Vec<_> = (1..=40).map(|number| number.to_string()).collect();
     let commands = texts
         .iter()
         .map(|text| subject.command(&[(&channel, text)]));
-    let delivering = (subject.log).deliver(shard, commands.collect(), PATIENCE, &subject.env);
-    let replies = subject.within("replies", delivering).await;
+    let submitting = (subject.log).submit_all(shard, commands.collect(), PATIENCE, &subject.env);
+    let replies = subject.within("replies", submitting).await;
     let start = HistoryStart::After(Revision::ZERO);
     let stored = subject.texts(&channel, start).await;
     let placed = replies.iter().map(|reply| match reply {

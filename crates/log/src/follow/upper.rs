@@ -275,7 +275,7 @@ impl Upper {
     fn wants(&mut self, change: &Change) -> bool {
         let (channel, opened) = match change {
             Change::Forgotten(_) => return true,
-            // Without a look at it: by now it is far from the processor.
+            // Without reading its channel's name, which is no longer in the processor's cache.
             Change::Event(_) if self.held.is_empty() && self.transit.patterns.is_empty() => {
                 return false;
             }

@@ -185,7 +185,7 @@ impl Publisher {
             (client, stamp, *publication)
         });
         let commands = codec::encode_publishes(&publishes.collect::<Vec<_>>());
-        let replies = self.deliver(&submission, commands).await.into_iter();
+        let replies = self.submit_all(&submission, commands).await.into_iter();
         let results = replies.flat_map(|reply| results_of(reply, 1, &submission));
         Ok(results.collect())
     }

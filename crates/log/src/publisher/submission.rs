@@ -40,21 +40,21 @@ impl Publisher {
         submission: &Submission,
         command: Bytes,
     ) -> Result<Reply, LogError> {
-        let mut replies = self.deliver(submission, vec![command]).await;
+        let mut replies = self.submit_all(submission, vec![command]).await;
         replies.pop().expect("a result for each command")
     }
 
     /// Has the log take `commands`, which sends them again until the submission ends.
-    pub(super) async fn deliver(
+    pub(super) async fn submit_all(
         &self,
         submission: &Submission,
         commands: Vec<Bytes>,
     ) -> Vec<Result<Reply, LogError>> {
         let left = submission.ends.saturating_sub(self.env.clock.monotonic());
-        let delivering = self
+        let submitting = self
             .log
-            .deliver(submission.shard, commands, left, &self.env);
-        let mut replies = delivering.await;
+            .submit_all(submission.shard, commands, left, &self.env);
+        let mut replies = submitting.await;
         if self.log.cluster() != Some(submission.cluster) {
             // The channel's shard and the reply's revision would be another history's.
             for reply in replies.iter_mut().filter(|reply| reply.is_ok()) {

@@ -48,7 +48,7 @@ impl Node {
     }
 
     /// Has `commands` ordered and applied by the shard's leader, in as few packets as may be; a result for each.
-    pub(crate) async fn deliver(
+    pub(crate) async fn submit_all(
         &self,
         id: ShardId,
         commands: Vec<Bytes>,

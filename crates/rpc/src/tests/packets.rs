@@ -39,7 +39,7 @@ impl ShardLog for Counting {
         self.log.submit(shard, command, deadline)
     }
 
-    fn deliver<'a>(
+    fn submit_all<'a>(
         &'a self,
         shard: ShardId,
         commands: Vec<Bytes>,
