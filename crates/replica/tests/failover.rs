@@ -8,20 +8,10 @@ use cluster::Cluster;
 use halley_replica::Timing;
 use tokio::time::Instant;
 
-async fn three(seed: u64) -> Cluster {
-    let mut cluster = Cluster::new(3, seed);
-    cluster.shards = 1;
-    cluster.start_all().await;
-    for index in 0..3 {
-        cluster.served(index).await;
-    }
-    cluster
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_leader_whose_process_has_ended_is_replaced_before_it_would_be_missed() {
     for seed in 90..95 {
-        let mut cluster = three(seed).await;
+        let mut cluster = Cluster::three(seed).await;
         let leader = cluster.leader().await;
         let other = (leader + 1) % 3;
         cluster.publish(other, 10).await;
@@ -38,7 +28,7 @@ async fn a_leader_whose_process_has_ended_is_replaced_before_it_would_be_missed(
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_whose_connections_broke_stays() {
-    let cluster = three(95).await;
+    let cluster = Cluster::three(95).await;
     let leader = cluster.leader().await;
     let term = cluster.term().await;
     for _ in 0..10 {

@@ -14,16 +14,6 @@ use halley_shard::{
 const SHARD: ShardId = ShardId::new(0);
 const DEADLINE: Duration = Duration::from_secs(30);
 
-async fn three(seed: u64) -> Cluster {
-    let mut cluster = Cluster::new(3, seed);
-    cluster.shards = 1;
-    cluster.start_all().await;
-    for index in 0..3 {
-        cluster.served(index).await;
-    }
-    cluster
-}
-
 /// These numbers of one stream, each of which names the one before.
 fn numbered(numbers: Range<u64>) -> Vec<Bytes> {
     let publication = Publication {
@@ -62,7 +52,7 @@ async fn submit_all(log: Arc<dyn ShardLog>, numbers: Range<u64>) {
 
 #[tokio::test(start_paused = true)]
 async fn a_thousand_commands_take_two_entries() {
-    let mut cluster = three(60).await;
+    let mut cluster = Cluster::three(60).await;
     let leader = cluster.leader().await;
     let (follower, gone) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.stop(gone).await;
@@ -76,7 +66,7 @@ async fn a_thousand_commands_take_two_entries() {
 #[tokio::test(start_paused = true)]
 async fn a_packet_outlives_its_leader_wherever_it_is() {
     for (seed, after_ms) in (61..).zip(0..12) {
-        let mut cluster = three(seed).await;
+        let mut cluster = Cluster::three(seed).await;
         let leader = cluster.leader().await;
         let other = (leader + 1) % 3;
         let submitting = tokio::spawn(submit_all(cluster.log(other), 1..301));
@@ -90,7 +80,7 @@ async fn a_packet_outlives_its_leader_wherever_it_is() {
 
 #[tokio::test(start_paused = true)]
 async fn an_unreadable_command_fails_alone_in_a_message_of_many() {
-    let cluster = three(80).await;
+    let cluster = Cluster::three(80).await;
     let log = cluster.log((cluster.leader().await + 1) % 3);
     let [first, second] = numbered(1..3).try_into().expect("two");
     let submit = |command| log.submit(SHARD, command, DEADLINE);

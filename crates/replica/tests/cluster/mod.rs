@@ -242,6 +242,17 @@ impl Cluster {
         tokio::time::sleep(Duration::from_secs(3)).await;
     }
 
+    /// Three replicas of one shard, each of which serves.
+    pub(crate) async fn three(seed: u64) -> Self {
+        let mut cluster = Self::new(3, seed);
+        cluster.shards = 1;
+        cluster.start_all().await;
+        for index in 0..3 {
+            cluster.served(index).await;
+        }
+        cluster
+    }
+
     pub(crate) fn log(&self, index: usize) -> Arc<dyn ShardLog> {
         let replica = self.places[index].replica.as_ref().expect("it runs");
         Arc::clone(replica) as _
