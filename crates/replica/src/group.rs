@@ -434,11 +434,15 @@ impl Group {
 /// Tells who leads as it changes, and the end of the core.
 async fn watch(raft: OwnRaft, name: String, leadership: Arc<Leadership>, ground: Ground) {
     let mut metrics = raft.server_metrics();
-    drop(raft);
     loop {
         let leader = {
             let seen = metrics.borrow_and_update();
-            let voters = seen.membership_config.membership().voter_ids();
+            let membership = seen.membership_config.membership();
+            // A leader of nobody else has no heartbeat to send and none to miss.
+            let is_only = membership.nodes().all(|(id, _)| *id == ground.me.get());
+            let is_alone = seen.state == ServerState::Leader && is_only;
+            raft.runtime_config().tick(!is_alone);
+            let voters = membership.voter_ids();
             *leadership
                 .voters
                 .lock()

@@ -65,6 +65,21 @@ async fn one_node_forms_and_answers() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn one_node_does_not_wake_for_heartbeats() {
+    let mut cluster = Cluster::new(1, 1);
+    cluster.start(0).await;
+    cluster.served(0).await;
+    let runtime = tokio::runtime::Handle::current().metrics();
+    let before = runtime.worker_park_count(0);
+    tokio::time::sleep(Duration::from_secs(100)).await;
+    let each_second = (runtime.worker_park_count(0) - before) / 100;
+    // For heartbeats alone it would be 20.
+    assert!(each_second < 20, "{each_second}");
+    assert_eq!(publish(&cluster, 0, "/a", "one").await, Ok(1));
+    cluster.assert_nobody_ended();
+}
+
+#[tokio::test(start_paused = true)]
 async fn three_nodes_form_and_any_of_them_answers() {
     let mut cluster = Cluster::new(3, 2);
     cluster.start_all().await;
