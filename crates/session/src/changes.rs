@@ -2,6 +2,8 @@
 //!
 //! Invariant: the changes of one session keep the order in which they came into the queue. One that waits for room has not.
 
+mod queue;
+
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
@@ -9,14 +11,12 @@ use std::{
 
 use halley_env::Env;
 use halley_log::{LogError, Publisher};
-use halley_shard::{
-    Command, Interest, Reply, SessionChange, SessionId, SessionOutcome, ShardId,
-    limits::SESSION_CHANGES_MAX,
-};
+use halley_shard::{Reply, SessionChange, SessionId, SessionOutcome, ShardId};
 use metrics::counter;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
-use crate::limits::{AGAIN, CHANGE_TIME, CHANGES_BYTES, CHANGES_MAX};
+use crate::limits::{AGAIN, CHANGE_TIME, CHANGES_MAX};
+use queue::{Answer, Queue};
 
 type Result<T = SessionOutcome> = std::result::Result<T, LogError>;
 /// What will become of a change.
@@ -32,13 +32,6 @@ pub(crate) struct Changes {
     room: Arc<Semaphore>,
 }
 
-#[derive(Debug, Default)]
-struct Queue {
-    waiting: Vec<Waiting>,
-    /// So many of them were pushed, and have no place in `room`.
-    pushed: usize,
-}
-
 impl Default for Changes {
     fn default() -> Self {
         Self {
@@ -49,19 +42,28 @@ impl Default for Changes {
     }
 }
 
-#[derive(Debug)]
-struct Waiting {
-    id: SessionId,
-    change: SessionChange,
-    answer: oneshot::Sender<Result>,
-    /// None of one that was pushed.
-    room: Option<OwnedSemaphorePermit>,
-}
-
 impl Changes {
-    /// Has a change made, if there is room for it now; whoever does not wait for its outcome, drops it.
+    /// Has a change made, if there is room for it now, of whose outcome nobody is told.
+    pub(crate) fn tell(&self, id: SessionId, change: SessionChange) {
+        self.add_unless_full(id, change, None);
+    }
+
+    /// The same of one whose outcome can be looked at later.
     pub(crate) fn push(&self, id: SessionId, change: SessionChange) -> Outcome {
-        self.add(id, change, None)
+        let (answer, outcome) = oneshot::channel();
+        self.add_unless_full(id, change, Some(answer));
+        outcome
+    }
+
+    fn add_unless_full(&self, id: SessionId, change: SessionChange, answer: Option<Answer>) {
+        note_made(&change, 1);
+        let mut queue = self.queue();
+        if queue.pushed() < CHANGES_MAX {
+            queue.add(id, change, answer, None);
+            self.come.notify_one();
+        } else if let Some(answer) = answer {
+            let _nobody_waits = answer.send(Err(overloaded()));
+        }
     }
 
     /// Has a change made, as soon as there is room for it.
@@ -70,70 +72,40 @@ impl Changes {
             Ok(room) => room,
             Err(_) => Box::pin(self.wait_for_room(1, env)).await?,
         };
-        let outcome = self.add(id, change, Some(room)).await;
-        outcome.unwrap_or(Err(LogError::Draining))
+        note_made(&change, 1);
+        let (answer, outcome) = oneshot::channel();
+        self.queue().add(id, change, Some(answer), Some(room));
+        self.come.notify_one();
+        outcome.await.unwrap_or(Err(LogError::Draining))
     }
 
-    /// The same of [`SESSION_CHANGES_MAX`] at most, which go together.
+    /// The same of [`halley_shard::limits::SESSION_CHANGES_MAX`] at most, which go together.
     pub(crate) async fn make_all(
         &self,
         changes: Vec<(SessionId, SessionChange)>,
         env: &Env,
     ) -> Vec<Result> {
         let count = changes.len();
-        let mut room = match self.wait_for_room(count, env).await {
+        let room = match self.wait_for_room(count, env).await {
             Ok(room) => room,
             Err(error) => return vec![Err(error); count],
         };
         for same in changes.chunk_by(|one, next| word(&one.1) == word(&next.1)) {
             note_made(&same[0].1, same.len());
         }
-        let mut outcomes = Vec::with_capacity(count);
-        let waiting = changes.into_iter().map(|(id, change)| {
-            let (answer, outcome) = oneshot::channel();
-            outcomes.push(outcome);
-            Waiting {
-                id,
-                change,
-                answer,
-                room: room.split(1),
-            }
-        });
-        self.queue().waiting.extend(waiting);
+        let outcomes = self.queue().add_all(changes, room);
         self.come.notify_one();
         let mut made = Vec::with_capacity(count);
-        for outcome in outcomes {
-            made.push(outcome.await.unwrap_or(Err(LogError::Draining)));
+        for some in outcomes {
+            let Ok(some) = some.await else { break };
+            made.extend(some);
         }
+        made.resize(count, Err(LogError::Draining));
         made
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn add(
-        &self,
-        id: SessionId,
-        change: SessionChange,
-        room: Option<OwnedSemaphorePermit>,
-    ) -> Outcome {
-        note_made(&change, 1);
-        let (answer, outcome) = oneshot::channel();
-        let mut queue = self.queue();
-        if room.is_none() && queue.pushed >= CHANGES_MAX {
-            let _nobody_waits = answer.send(Err(overloaded()));
-            return outcome;
-        }
-        queue.pushed += usize::from(room.is_none());
-        queue.waiting.push(Waiting {
-            id,
-            change,
-            answer,
-            room,
-        });
-        self.come.notify_one();
-        outcome
     }
 
     async fn wait_for_room(&self, count: usize, env: &Env) -> Result<OwnedSemaphorePermit> {
@@ -148,50 +120,20 @@ impl Changes {
     /// Brings them to the log, for as long as it is asked to.
     pub(crate) async fn bring(self: Arc<Self>, shard: ShardId, publisher: Publisher, env: Env) {
         loop {
-            let together = self.take();
-            if together.is_empty() {
+            let Some(together) = self.queue().take() else {
                 self.come.notified().await;
                 continue;
-            }
-            let apart = together.into_iter();
-            let (changes, answers): (Vec<_>, Vec<_>) =
-                apart.map(|one| ((one.id, one.change), one.answer)).unzip();
-            let reply = ordered(&env, shard, |left| {
-                let changes = changes.clone();
-                let command = |stamp| Command::Sessions { stamp, changes };
-                publisher.command_once(shard, command, left)
-            });
-            let reply = reply.await;
-            let outcomes = match reply {
-                Ok(Reply::Sessions(outcomes)) if outcomes.len() == answers.len() => {
-                    outcomes.into_iter().map(Ok).collect()
-                }
-                Ok(_) => vec![Err(LogError::UnknownOutcome); answers.len()],
-                Err(error) => vec![Err(error); answers.len()],
             };
-            for (answer, outcome) in answers.into_iter().zip(outcomes) {
-                let _nobody_waits = answer.send(outcome);
-            }
+            let order = |left| publisher.change_sessions(shard, together.changes(), left);
+            let outcomes = match ordered(&env, shard, order).await {
+                Ok(Reply::Sessions(outcomes)) if outcomes.len() == together.changes().len() => {
+                    Ok(outcomes)
+                }
+                Ok(_) => Err(LogError::UnknownOutcome),
+                Err(error) => Err(error),
+            };
+            together.answer(&outcomes);
         }
-    }
-
-    fn take(&self) -> Vec<Waiting> {
-        let mut queue = self.queue();
-        let Queue { waiting, pushed } = &mut *queue;
-        let mut bytes = 0;
-        let fits = |one: &&Waiting| {
-            bytes += size(&one.change);
-            bytes <= CHANGES_BYTES
-        };
-        let count = waiting.iter().take_while(fits).count();
-        let count = count.clamp(1, SESSION_CHANGES_MAX).min(waiting.len());
-        let taken: Vec<_> = waiting.drain(..count).collect();
-        if waiting.is_empty() {
-            // After a rush.
-            waiting.shrink_to_fit();
-        }
-        *pushed -= taken.iter().filter(|one| one.room.is_none()).count();
-        taken
     }
 }
 
@@ -226,31 +168,6 @@ where
             reply => return Ok(reply),
         }
     }
-}
-
-/// Bytes of a change, about.
-fn size(change: &SessionChange) -> usize {
-    const OWN_BYTES: usize = 64;
-    const PLACE_BYTES: usize = 10;
-    let names = |interests: &[Interest]| {
-        let names = interests.iter().map(|one| one.as_str().len() + 2);
-        names.sum::<usize>()
-    };
-    OWN_BYTES
-        + match change {
-            SessionChange::Identify { who } => who.len(),
-            SessionChange::Attach { interests, starts } => {
-                names(interests) + PLACE_BYTES * starts.len()
-            }
-            SessionChange::Detach { interests } => names(interests),
-            SessionChange::Give { given, .. } => {
-                given.request.len() + PLACE_BYTES * (given.from.len() + given.to.len())
-            }
-            SessionChange::Touch
-            | SessionChange::Settle { .. }
-            | SessionChange::Hold
-            | SessionChange::End => 0,
-        }
 }
 
 fn word(change: &SessionChange) -> &'static str {

@@ -124,7 +124,7 @@ impl Drop for Connecting {
         if !self.is_answered || known.is_zero() {
             let given = was.clone();
             let noted = SessionChange::Give { given, after };
-            drop(self.kept.changes.push(id, noted));
+            self.kept.changes.tell(id, noted);
         }
         let due = if self.is_answered { known } else { GONE_AFTER };
         seats.remember(id, Box::new(was), now + due.max(GONE_AFTER), true);

@@ -64,7 +64,7 @@ impl Connecting {
         let waits = !name.habits.acks && self.asked.holds;
         let holds = (waits && !holds).then_some(SessionChange::Hold);
         for change in sign_of_life.into_iter().chain(holds) {
-            drop(kept.changes.push(name.id, change));
+            kept.changes.tell(name.id, change);
         }
         Ok(record)
     }

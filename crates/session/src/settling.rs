@@ -6,10 +6,7 @@ use std::sync::Arc;
 
 use halley_shard::{Received, SessionChange};
 
-use crate::{
-    Name,
-    changes::{Changes, Outcome},
-};
+use crate::{Name, changes::Changes};
 
 /// The last batch of a session, while its client waits for the next one.
 #[derive(Debug)]
@@ -35,23 +32,20 @@ impl Settling {
         self.of = None;
     }
 
-    /// Has the log remember it.
-    pub(crate) fn push(&mut self) -> Option<Outcome> {
-        let received = self.of.take()?;
-        let settled = SessionChange::Settle { received };
-        Some(self.changes.push(self.name.id, settled))
-    }
-
     /// Has the log remember it, and waits for that.
     pub(crate) async fn settle(&mut self) {
-        if let Some(settled) = self.push() {
-            let _at_worst_it_comes_twice = settled.await;
+        if let Some(received) = self.of.take() {
+            let settled = SessionChange::Settle { received };
+            let _at_worst_it_comes_twice = self.changes.push(self.name.id, settled).await;
         }
     }
 }
 
 impl Drop for Settling {
     fn drop(&mut self) {
-        drop(self.push());
+        if let Some(received) = self.of {
+            let settled = SessionChange::Settle { received };
+            self.changes.tell(self.name.id, settled);
+        }
     }
 }

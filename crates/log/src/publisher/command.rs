@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use halley_shard::{Command, Reply, ShardId, Stamp, codec};
+use halley_shard::{Command, Reply, SessionChange, SessionId, ShardId, Stamp, codec};
 
 use super::{Publisher, Submission};
 use crate::LogError;
@@ -36,6 +36,21 @@ impl Publisher {
     ) -> Result<Reply, LogError> {
         let submission = self.toward(shard, deadline).await?;
         self.submit_minted(&submission, command).await
+    }
+
+    /// The same of [`Command::Sessions`], whose `changes` stay with whoever asks.
+    ///
+    /// # Errors
+    /// [`LogError`]
+    pub async fn change_sessions(
+        &self,
+        shard: ShardId,
+        changes: &[(SessionId, SessionChange)],
+        deadline: Duration,
+    ) -> Result<Reply, LogError> {
+        let submission = self.toward(shard, deadline).await?;
+        let encode = |stamp| codec::encode_sessions(&stamp, changes);
+        self.submit_encoded(&submission, encode).await
     }
 
     async fn toward(&self, shard: ShardId, deadline: Duration) -> Result<Submission, LogError> {

@@ -25,9 +25,18 @@ impl Publisher {
         submission: &Submission,
         command: impl FnOnce(Stamp) -> Command,
     ) -> Result<Reply, LogError> {
+        let encode = |stamp| codec::encode_command(&command(stamp));
+        self.submit_encoded(submission, encode).await
+    }
+
+    /// The same of one in bytes.
+    pub(super) async fn submit_encoded(
+        &self,
+        submission: &Submission,
+        encode: impl FnOnce(Stamp) -> Bytes,
+    ) -> Result<Reply, LogError> {
         let stamp = self.minter.mint(submission.shard, self.env.rng.as_ref());
-        let bytes = codec::encode_command(&command(stamp));
-        match self.submit(submission, bytes).await {
+        match self.submit(submission, encode(stamp)).await {
             // Remembered too short for this late repetition: it may have been stored long ago.
             Ok(Reply::Refused(Refusal::StaleKey { .. })) => Err(LogError::UnknownOutcome),
             reply => reply,

@@ -16,6 +16,9 @@ use crate::{
     Shares, Stamp, Time, level, limits, offer::Head,
 };
 
+/// Bytes of a small command, or of one change of a session, in most cases.
+const PART_BYTES: usize = 96;
+
 /// Encodes a command; every retry sends the same bytes.
 #[must_use]
 pub fn encode_command(command: &Command) -> Bytes {
@@ -56,21 +59,30 @@ pub fn encode_command(command: &Command) -> Bytes {
             9_u8.put(out);
             to.put(out);
         }
-        Command::Sessions { stamp, changes } => {
-            10_u8.put(out);
-            put_stamp(stamp, out);
-            put_number(changes.len() as u64, out);
-            for (session, change) in changes {
-                session.put(out);
-                change.put(out);
-            }
-        }
+        Command::Sessions { stamp, changes } => put_sessions(stamp, changes, out),
         Command::Cut { secret, places } => {
             11_u8.put(out);
             out.put_slice(secret);
             places.put(out);
         }
     })
+}
+
+/// Encodes [`Command::Sessions`] for whoever keeps its `changes`.
+#[must_use]
+pub fn encode_sessions(stamp: &Stamp, changes: &[(SessionId, SessionChange)]) -> Bytes {
+    let capacity = PART_BYTES * (1 + changes.len());
+    Form::COMMAND.encode(capacity, |out| put_sessions(stamp, changes, out))
+}
+
+fn put_sessions(stamp: &Stamp, changes: &[(SessionId, SessionChange)], out: &mut BytesMut) {
+    10_u8.put(out);
+    put_stamp(stamp, out);
+    put_number(changes.len() as u64, out);
+    for (session, change) in changes {
+        session.put(out);
+        change.put(out);
+    }
 }
 
 /// Decodes a command, copying nothing out of `bytes` that can be shared: payloads are slices of it.
@@ -155,17 +167,16 @@ pub(super) fn decode_other(bytes: &Bytes) -> Result<Command, DecodeError> {
 
 /// About how many bytes `command` takes: one allocation in most cases.
 fn capacity(command: &Command) -> usize {
-    const PUBLICATION_BYTES: usize = 96;
     match command {
         Command::Publish { publications, .. } | Command::PublishFrom { publications, .. } => {
             publish::capacity(publications)
         }
-        Command::Delete { channel, .. } => PUBLICATION_BYTES + channel.as_str().len(),
-        Command::Configure { .. } | Command::Share { .. } => PUBLICATION_BYTES,
+        Command::Delete { channel, .. } => PART_BYTES + channel.as_str().len(),
+        Command::Configure { .. } | Command::Share { .. } => PART_BYTES,
         Command::Tick => 1,
-        Command::Sessions { changes, .. } => PUBLICATION_BYTES * (1 + changes.len()),
+        Command::Sessions { changes, .. } => PART_BYTES * (1 + changes.len()),
         Command::Raise { .. } | Command::EndStream { .. } | Command::SetBack { .. } => 32,
-        Command::Cut { .. } => PUBLICATION_BYTES,
+        Command::Cut { .. } => PART_BYTES,
     }
 }
 

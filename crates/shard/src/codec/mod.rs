@@ -31,7 +31,7 @@ use thiserror::Error;
 
 use crate::{NameError, PatternError};
 
-pub use command::{check_command, decode_command, encode_command};
+pub use command::{check_command, decode_command, encode_command, encode_sessions};
 pub use entry::{Part, decode_entry, encode_entry, encode_entry_of, read_entry};
 pub use publish::{count_publishes, encode_publishes};
 pub use reply::{decode_reply, encode_replies, encode_reply};
