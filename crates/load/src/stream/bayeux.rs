@@ -2,6 +2,11 @@
 //!
 //! Invariant: there is always one request under way, and what an answer brought is confirmed by the next one.
 
+use std::{
+    fmt::{self, Write as _},
+    io::Write as _,
+};
+
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -9,6 +14,11 @@ use super::{
     body::{Body, Part},
     frames::Frames,
 };
+
+/// Room for a request for events.
+const MESSAGE_BYTES: usize = 192;
+/// Room that is kept for the next answer.
+const ANSWER_BYTES: usize = 1024;
 
 /// One reader's session.
 #[derive(Debug)]
@@ -49,6 +59,8 @@ struct Message<'a> {
     channel: &'a str,
     successful: Option<bool>,
     client_id: Option<&'a str>,
+    #[serde(borrow)]
+    data: Option<&'a RawValue>,
     #[serde(borrow)]
     ext: Option<Ext<'a>>,
 }
@@ -95,11 +107,11 @@ impl Bayeux {
                 match part {
                     Part::Head(_) => {}
                     Part::Bytes(part) => answer.extend_from_slice(part),
-                    Part::End => post(
-                        head,
-                        &session.answered(&std::mem::take(answer), found)?,
-                        say,
-                    ),
+                    Part::End => {
+                        post(head, &session.answered(answer, found)?, say);
+                        answer.clear();
+                        answer.shrink_to(ANSWER_BYTES);
+                    }
                 }
                 Ok(())
             }),
@@ -123,8 +135,7 @@ impl Bayeux {
 }
 
 fn post(head: &str, body: &str, say: &mut Vec<u8>) {
-    say.extend_from_slice(head.as_bytes());
-    say.extend_from_slice(format!("{}\r\n\r\n{body}", body.len()).as_bytes());
+    write!(say, "{head}{}\r\n\r\n{body}", body.len()).expect("memory takes it");
 }
 
 impl Session {
@@ -144,28 +155,30 @@ impl Session {
     }
 
     fn handshake(&mut self) -> String {
-        let Self { by, confirms, .. } = self;
-        let handshake = format!(
+        let Self { by, confirms, .. } = *self;
+        self.sent += 1;
+        self.message(format_args!(
             "\"channel\":\"/meta/handshake\",\"version\":\"1.0\",\"minimumVersion\":\"1.0\",\
             \"supportedConnectionTypes\":[\"{by}\"],\"ext\":{{\"ack\":{confirms}}}"
-        );
-        self.message(&handshake)
+        ))
     }
 
-    fn message(&mut self, members: &str) -> String {
-        self.sent += 1;
-        format!("[{{\"id\":\"{}\",{members}}}]", self.sent)
+    /// The one that is sent next.
+    fn message(&self, members: fmt::Arguments<'_>) -> String {
+        let mut message = String::with_capacity(MESSAGE_BYTES);
+        write!(message, "[{{\"id\":\"{}\",{members}}}]", self.sent).expect("memory takes it");
+        message
     }
 
     /// Takes a whole answer, and gives what it asks next.
     fn answered(&mut self, answer: &[u8], found: &mut impl FnMut(&[u8])) -> Result<String, String> {
         let told = || format!("the server answered {}", String::from_utf8_lossy(answer));
-        let messages: Vec<&RawValue> = serde_json::from_slice(answer).map_err(|_| told())?;
+        let text = str::from_utf8(answer).map_err(|_| told())?;
+        let messages: Vec<Message<'_>> = serde_json::from_str(text).map_err(|_| told())?;
         let mut last = None;
-        for raw in messages {
-            let message: Message<'_> = serde_json::from_str(raw.get()).map_err(|_| told())?;
+        for message in messages {
             if !message.channel.starts_with("/meta/") {
-                found(raw.get().as_bytes());
+                found(message.data.map_or("", RawValue::get).as_bytes());
                 continue;
             }
             if message.successful != Some(true) {
@@ -180,32 +193,32 @@ impl Session {
             }
             last = Some(message.channel);
         }
-        let client = format!("\"clientId\":\"{}\"", self.client);
-        let next = match last {
-            Some("/meta/handshake") => {
-                let channel = &self.channel;
-                format!("\"channel\":\"/meta/subscribe\",{client},\"subscription\":\"{channel}\"")
-            }
-            Some(_) => {
-                let ack = match self.confirms {
-                    true => format!(",\"ext\":{{\"ack\":{}}}", self.ack),
-                    false => String::new(),
-                };
-                // The first one is answered at once.
-                let first = if self.is_open {
-                    ""
-                } else {
-                    ",\"advice\":{\"timeout\":0}"
-                };
-                self.is_open |= last == Some("/meta/subscribe");
-                let by = self.by;
-                format!(
-                    "\"channel\":\"/meta/connect\",{client},\"connectionType\":\"{by}\"{ack}{first}"
-                )
-            }
-            None => return Err(told()),
+        let last = last.ok_or_else(told)?;
+        // The first request for events is answered at once.
+        let advice = match self.is_open {
+            true => "",
+            false => ",\"advice\":{\"timeout\":0}",
         };
-        Ok(self.message(&next))
+        self.is_open |= last == "/meta/subscribe";
+        self.sent += 1;
+        let Self {
+            channel,
+            client,
+            by,
+            ack,
+            ..
+        } = &*self;
+        Ok(match (last, self.confirms) {
+            ("/meta/handshake", _) => self.message(format_args!(
+                "\"channel\":\"/meta/subscribe\",\"clientId\":\"{client}\",\"subscription\":\"{channel}\""
+            )),
+            (_, true) => self.message(format_args!(
+                "\"channel\":\"/meta/connect\",\"clientId\":\"{client}\",\"connectionType\":\"{by}\",\"ext\":{{\"ack\":{ack}}}{advice}"
+            )),
+            (_, false) => self.message(format_args!(
+                "\"channel\":\"/meta/connect\",\"clientId\":\"{client}\",\"connectionType\":\"{by}\"{advice}"
+            )),
+        })
     }
 }
 

@@ -2,6 +2,8 @@
 //!
 //! Invariant: only bytes of bodies pass, in order, however heads and chunks were cut.
 
+use memchr::memchr_iter;
+
 use crate::connection::Refusal;
 
 /// Bytes of a head; far more than any server sends.
@@ -64,20 +66,30 @@ impl Body {
         while !bytes.is_empty() {
             match &mut self.state {
                 State::Head(head) => {
-                    let before = head.len();
-                    head.extend_from_slice(bytes);
-                    let Some(end) = head_end(head) else {
-                        if head.len() > HEAD_BYTES_MAX {
+                    let (before, mut kept) = (head.len(), std::mem::take(head));
+                    // Mostly all of it comes at once.
+                    let all = match before {
+                        0 => bytes,
+                        _ => {
+                            kept.extend_from_slice(bytes);
+                            &kept
+                        }
+                    };
+                    let Some(end) = head_end(all) else {
+                        if all.len() > HEAD_BYTES_MAX {
                             return Err("a head without an end".to_owned());
                         }
+                        *head = all.to_vec();
                         return Ok(());
                     };
-                    let head = std::mem::take(head);
-                    if !is_good(&head) {
+                    if !is_good(all) {
                         // What it says of why mostly comes with the head.
-                        return Err(Refusal::of(&head, end).to_string());
+                        return Err(Refusal::of(all, end).to_string());
                     }
-                    let head = String::from_utf8_lossy(&head[..end]);
+                    let head = match str::from_utf8(&all[..end]) {
+                        Ok(head) => head.into(),
+                        Err(_) => String::from_utf8_lossy(&all[..end]),
+                    };
                     self.state = opened(&head);
                     found(Part::Head(&head))?;
                     bytes = &bytes[end - before..];
@@ -160,15 +172,18 @@ const SIZE: State = State::Size {
 
 /// Bytes up to the end of the head, its empty line included.
 pub(crate) fn head_end(bytes: &[u8]) -> Option<usize> {
-    let at = bytes.windows(4).position(|end| end == b"\r\n\r\n")?;
-    Some(at + 4)
+    let mut ends = memchr_iter(b'\n', bytes).map(|at| at + 1);
+    ends.find(|end| bytes[..*end].ends_with(b"\r\n\r\n"))
 }
 
 /// The value of the field `name`, which is written in small letters.
 pub(crate) fn field<'a>(head: &'a str, name: &str) -> Option<&'a str> {
-    let mut fields = head.lines().filter_map(|line| line.split_once(':'));
-    let (_, value) = fields.find(|(field, _)| field.eq_ignore_ascii_case(name))?;
-    Some(value.trim())
+    let value = memchr_iter(b'\n', head.as_bytes()).find_map(|end| {
+        let (field, rest) = head[end + 1..].split_at_checked(name.len())?;
+        rest.strip_prefix(':')
+            .filter(|_| field.eq_ignore_ascii_case(name))
+    })?;
+    Some(value.lines().next().unwrap_or_default().trim())
 }
 
 fn is_good(head: &[u8]) -> bool {
