@@ -3,6 +3,7 @@
 pub(crate) mod alone;
 pub(crate) mod bayeux;
 pub(crate) mod cohort;
+pub(crate) mod messages;
 pub(crate) mod once;
 pub(crate) mod streamed;
 pub(crate) mod websocket;
@@ -11,18 +12,16 @@ use alone::Place;
 use bytes::Bytes;
 use halley_env::BoxFuture;
 use halley_net::Line;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_tungstenite::{
-    WebSocketStream,
-    tungstenite::protocol::{Role, WebSocketConfig},
-};
+use messages::Duplex;
+
+use crate::session_cohort;
 
 /// A WebSocket that was agreed upon, by what is spoken on it.
 pub(crate) enum Opened {
     /// Halley's own messages.
     Plain(websocket::Opened),
     /// Those of CometD's and Faye's clients.
-    Bayeux(bayeux::Opened),
+    Bayeux(bayeux::Kept),
 }
 
 impl Opened {
@@ -35,36 +34,22 @@ impl Opened {
     ) -> BoxFuture<'static, ()> {
         match self {
             Self::Plain(opened) => Box::pin(opened.serve_whole(line, read, place)),
-            Self::Bayeux(opened) => opened.serve_whole(line, read, place),
+            Self::Bayeux(kept) => session_cohort::serve_socket(kept, line, read, place),
         }
     }
 
     /// Serves it to its end; `read` is what came behind the request. The stream, to be closed.
-    pub(crate) async fn serve<S>(self, stream: S, read: Bytes) -> S
-    where
-        S: AsyncRead + AsyncWrite + Unpin + Send,
-    {
+    pub(crate) async fn serve<S: Duplex>(self, stream: S, read: Bytes) -> S {
         match self {
             Self::Plain(opened) => opened.serve(stream, read).await,
-            Self::Bayeux(opened) => opened.serve(stream, read).await,
+            Self::Bayeux(kept) => {
+                // What is needed to begin and to end is given back in between.
+                let mut socket = Box::pin(kept.open(stream, read)).await;
+                let Err(closing) = socket.live().await else {
+                    unreachable!("none of its requests is offered");
+                };
+                Box::pin(socket.end(closing)).await
+            }
         }
     }
-}
-
-/// This node's end of a WebSocket whose messages have `message_bytes` at most, and of which `buffer_bytes` are read at a time.
-async fn server_end<S>(
-    stream: S,
-    read: Bytes,
-    message_bytes: usize,
-    buffer_bytes: usize,
-) -> WebSocketStream<S>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    let config = WebSocketConfig::default()
-        .read_buffer_size(buffer_bytes)
-        .write_buffer_size(0)
-        .max_message_size(Some(message_bytes))
-        .max_frame_size(Some(message_bytes));
-    WebSocketStream::from_partially_read(stream, read.into(), Role::Server, Some(config)).await
 }

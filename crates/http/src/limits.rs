@@ -80,14 +80,14 @@ pub(crate) const SOCKET_WAITING_MAX: usize = 1_024;
 pub(crate) const SOCKET_WAITING_BYTES: usize = 1024 * 1024;
 /// With more nothing is read, for so long at most: then it is, and refused.
 pub(crate) const SOCKET_FULL_TIME: Duration = Duration::from_secs(5);
+/// How long the client of a WebSocket that ends may take over an answer: what it has published is not to wait for it.
+pub(crate) const SOCKET_LAST_WRITE_TIME: Duration = Duration::from_secs(1);
 /// Bytes that are read of a WebSocket at a time.
 pub(crate) const SOCKET_BUFFER_BYTES: usize = 4 * 1024;
 /// The same of one with CometD's or Faye's client, which says little at a time, and keeps them.
 pub(crate) const BAYEUX_BUFFER_BYTES: usize = 1024;
 /// Bytes of a message that is read of such a client, if only to be refused.
 pub(crate) const BAYEUX_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
-/// Pings of a WebSocket, one a quiet keep-alive time, that may stay without any answer.
-pub(crate) const SOCKET_QUIET_MAX: u32 = 3;
 /// Bytes that a frame begins with: browsers of its time show nothing of less.
 pub(crate) const FRAME_PADDING_BYTES: usize = 2_048;
 /// Bytes after which a frame is asked to load again: its document only grows.
@@ -130,6 +130,10 @@ pub(crate) const SESSIONS_FEW_TIME: Duration = Duration::from_secs(30);
 pub(crate) const STUCK_TIME: Duration = Duration::from_secs(1);
 /// Requests for which a session's connection stays by itself that left a cohort for asking otherwise, or for being slow.
 pub(crate) const ALONE_REQUESTS: u8 = 8;
+/// For how long a request that is ahead of such a cohort waits to join it: a node hears within 50 ms how far the log is.
+pub(crate) const AHEAD_TIME: Duration = Duration::from_millis(200);
+/// How often that is looked at meanwhile.
+pub(crate) const AHEAD_LOOK: Duration = Duration::from_millis(10);
 /// Connections that join or leave such a cohort before others have their turn.
 pub(crate) const MOVED_AT: usize = 32;
 /// Bytes of a request that such a cohort reads: a browser's with its cookies, and a token.

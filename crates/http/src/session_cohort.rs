@@ -9,6 +9,7 @@ mod hearing;
 mod member;
 mod open;
 mod pinging;
+mod sockets;
 
 use std::{
     collections::BTreeMap,
@@ -28,6 +29,7 @@ use crate::{
 };
 
 pub(crate) use member::{Comer, Leaver, Way};
+pub(crate) use sockets::serve as serve_socket;
 
 /// All such cohorts of a listener.
 #[derive(Debug, Default)]

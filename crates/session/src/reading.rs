@@ -191,13 +191,16 @@ impl Wants {
     pub(crate) fn lie_between(&self, cluster: Cluster, since: &Cursor, now: &Cursor) -> bool {
         let first = self.begin(cluster);
         let is_kept = |(shard, at): &(ShardId, Revision)| first.get(*shard) >= Some(*at);
+        since.positions().iter().all(is_kept) && !self.are_ahead_of(cluster, now)
+    }
+
+    /// Whether one of them begins behind `now`, or their client cannot be told that it is there.
+    pub(crate) fn are_ahead_of(&self, cluster: Cluster, now: &Cursor) -> bool {
         let has_begun = |want: &Want| {
             let mut shards = cluster.shards.ids().filter(|id| want.is_in(*id, cluster));
             shards.all(|shard| now.get(shard) >= Some(want.after(shard)))
         };
-        since.positions().iter().all(is_kept)
-            && self.list.iter().all(has_begun)
-            && self.is_reached(&place_of(cluster, now))
+        !(self.list.iter().all(has_begun) && self.is_reached(&place_of(cluster, now)))
     }
 
     /// Whether this was not given before.

@@ -4,6 +4,8 @@
 //! these clients add members of theirs.
 
 mod answer;
+mod signs;
+mod turns;
 mod usual;
 
 use std::{
@@ -18,6 +20,8 @@ pub use serde_json::value::RawValue;
 use crate::{Code, Rejection, json, limits::Limits};
 
 pub use answer::{Acks, Advice, Answer, FROM_ELSEWHERE, Reconnect, TYPES, delivery, error, gap};
+pub use signs::Signs;
+pub use turns::Turns;
 pub use usual::{Usual, UsualAnswer};
 
 /// Where clients shake hands.

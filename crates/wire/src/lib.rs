@@ -5,6 +5,7 @@
 pub mod answer;
 pub mod bayeux;
 pub mod chunk;
+pub mod closing;
 pub mod cursor;
 pub mod framing;
 pub mod json;

@@ -24,6 +24,8 @@ pub const SEQ_BYTES_MAX: usize = 64;
 pub const ORIGIN_BYTES_MAX: usize = 8 + 255 + 6;
 /// Bytes of a WebSocket message.
 pub const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
+/// Pings of a WebSocket, one a quiet keep-alive time, that may stay without any answer.
+pub const SOCKET_QUIET_MAX: u32 = 3;
 /// Bytes of padding.
 pub const PADDING_BYTES_MAX: usize = 4_096;
 

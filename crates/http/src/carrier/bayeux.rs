@@ -1,254 +1,222 @@
-//! The carrier of Bayeux by WebSocket: lists of messages either way, and one request for events that waits beside the others.
+//! The carrier of Bayeux by WebSocket. [`Turns`] says what is answered when, and [`Signs`] when the socket is pinged or ends.
 //!
-//! Invariant: messages are answered one after the other, except for those that wait for events. The socket's task owns
-//! everything of it, and ends with it, unless a cohort takes care of it.
+//! Invariant: the socket's task owns everything of it, and ends with it, unless a [cohort](crate::session_cohort) takes care of
+//! it. What was published before a socket ends is stored.
 
-mod answering;
-mod opening;
-mod waiting;
-
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures_util::{SinkExt as _, StreamExt as _, stream::FuturesUnordered};
+use futures_util::{
+    FutureExt as _, StreamExt as _,
+    future::{Fuse, OptionFuture},
+    stream::FuturesUnordered,
+};
 use halley_env::BoxFuture;
 use halley_wire::{
-    Code, Rejection,
-    bayeux::{self, Message as Asked},
-    limits::Limits,
+    bayeux::{Signs, Turns},
+    closing::Closing,
 };
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_tungstenite::{
-    WebSocketStream,
-    tungstenite::{
-        Error, Message, Utf8Bytes,
-        protocol::{CloseFrame, frame::coding::CloseCode},
-    },
-};
+use tokio_tungstenite::tungstenite::Message;
 
-use super::websocket::frames::Watched;
+use super::messages::{self, Duplex, Heard, Messages};
 use crate::{
-    endpoint::bayeux::Connect,
-    limits::{LINGER_TIME, SOCKET_QUIET_MAX},
-    meters,
-    session_cohort::WayIn,
+    endpoint::bayeux::{Came, Exchange, List, Offered},
+    limits::{BAYEUX_BUFFER_BYTES, BAYEUX_MESSAGE_BYTES, LINGER_TIME, SOCKET_LAST_WRITE_TIME},
 };
 
-pub(crate) use opening::{Kept, Opened};
-use waiting::Came;
+/// For how long a socket that ends is still heard.
+const LAST_TIME: Duration = Duration::from_millis(10);
+/// How long requests for events may take to be answered whose session has ended.
+const PARTING_TIME: Duration = Duration::from_secs(5);
 
-/// A socket that begins while the node goes down ends once nothing has happened on it for so long: its client has its answers
-/// then, and the node need not wait for its turn.
-const LATE_TIME: Duration = Duration::from_secs(1);
-
-/// Why a socket ends whose client takes nothing, and one whose client has said nothing for too long.
-const SLOW: &str = "slow";
-const SILENT: &str = "silent";
-/// The same of one whose request for events cannot be answered now.
-const LATER: &str = "later";
-
-/// Why a socket ends.
-enum End {
-    Gone,
-    Close(CloseCode, &'static str),
+/// What lasts of a socket from when it is agreed upon, whoever serves it.
+pub(crate) struct Kept {
+    pub(crate) exchange: Box<Exchange>,
+    pub(crate) signs: Signs,
 }
 
-impl End {
-    /// Whether its client may still be told something.
-    fn is_heard(&self) -> bool {
-        !matches!(self, Self::Gone | Self::Close(_, SLOW | SILENT))
+/// One that is served by itself.
+pub(crate) struct Socket<S> {
+    pub(crate) stream: Messages<S>,
+    pub(crate) kept: Kept,
+    pub(crate) connects: FuturesUnordered<BoxFuture<'static, Came>>,
+    pub(crate) turns: Turns,
+    /// To what has its turn.
+    answers: Fuse<BoxFuture<'static, List>>,
+    /// Completes when it is to end, once its node goes down.
+    leaves: Option<BoxFuture<'static, ()>>,
+    is_ending: bool,
+}
+
+impl Kept {
+    pub(crate) fn new(exchange: Box<Exchange>) -> Self {
+        let front = exchange.front();
+        let now = front.env().clock.monotonic();
+        let signs = Signs::new(now, front.age(), front.drain().begun());
+        Self { exchange, signs }
     }
 
-    /// Whether it is because of something that its client said: nothing behind that counts.
-    fn is_for_a_message(&self) -> bool {
-        !matches!(
-            self,
-            Self::Gone | Self::Close(CloseCode::Away, _) | Self::Close(_, LATER | SLOW | SILENT)
-        )
+    /// Serves it by itself from now on; `read` is what has come already.
+    pub(crate) async fn open<S: Duplex>(self, stream: S, read: Bytes) -> Box<Socket<S>> {
+        let limits = &self.exchange.front().config().limits;
+        let message_bytes = limits.body_bytes.max(BAYEUX_MESSAGE_BYTES);
+        Box::new(Socket {
+            stream: messages::open(stream, read, message_bytes, BAYEUX_BUFFER_BYTES).await,
+            kept: self,
+            connects: FuturesUnordered::new(),
+            turns: Turns::default(),
+            answers: Fuse::terminated(),
+            leaves: None,
+            is_ending: false,
+        })
     }
 }
 
-struct Socket<S> {
-    stream: WebSocketStream<Watched<S>>,
-    kept: Kept,
-    /// It is a plain connection, which a cohort could take.
-    joins: bool,
-    connects: FuturesUnordered<BoxFuture<'static, Came>>,
-    /// The answers to the first of what came and does not wait for events.
-    answers: Option<BoxFuture<'static, Result<Vec<u8>, Rejection>>>,
-    /// Its client takes its leave with what is answered now.
-    parts: bool,
-    /// The others, in their order, each with the bytes that it came in.
-    waiting: VecDeque<(usize, Vec<Asked>)>,
-}
-
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
-    /// Brings it to its `end`. The stream, to be closed.
-    async fn end(mut self: Box<Self>, end: End) -> S {
-        if !end.is_for_a_message() {
-            Box::pin(self.hear_last()).await;
-        }
-        Box::pin(self.finish(end.is_heard())).await;
-        if let End::Close(code, reason) = end {
-            let reason = Utf8Bytes::from_static(reason);
-            let clock = Arc::clone(&self.kept.exchange.front().env().clock);
-            let goodbye = async {
-                self.stream.close(Some(CloseFrame { code, reason })).await?;
-                // The client's own close.
-                while let Some(Ok(_)) = self.stream.next().await {}
-                Ok::<_, Error>(())
-            };
-            tokio::select! {
-                _said_or_gone = goodbye => {}
-                () = clock.sleep(LINGER_TIME) => {}
-            }
-        }
-        self.stream.into_inner().into_inner()
-    }
-
-    /// Serves it until it ends, or until a cohort is to take it with its request.
-    async fn live(&mut self) -> Result<(WayIn, Box<Connect>), End> {
-        let front = self.kept.exchange.front().clone();
-        let clock = &front.env().clock;
-        let Kept {
-            is_late, old_from, ..
-        } = self.kept;
-        let keepalive = match is_late {
-            true => LATE_TIME,
-            false => front.config().keepalive,
-        };
-        let mut turn: BoxFuture<'static, ()> = Box::pin(std::future::pending());
-        let mut leaves = false;
+impl<S: Duplex> Socket<S> {
+    /// Serves it until it ends, or until a request for events is offered to a cohort.
+    pub(crate) async fn live(&mut self) -> Result<Box<Offered>, Closing> {
+        let front = Arc::clone(self.kept.exchange.front());
+        let (clock, keepalive) = (&front.env().clock, front.config().keepalive);
         loop {
-            if let Some(left) = front.drain().turn_now().filter(|_| !leaves) {
-                (leaves, turn) = (true, clock.sleep(left));
+            let (now, has_room) = (clock.monotonic(), self.has_room());
+            if self.leaves.is_none() {
+                self.leaves = front.drain().turn_now().map(|left| clock.sleep(left));
             }
             // Requests for events are answered when the drain begins: where one waits, nobody need listen for that.
-            let mut begins = match leaves || !self.connects.is_empty() {
-                true => Box::pin(std::future::pending()),
-                false => front.drain().begins(),
-            };
-            let now = clock.monotonic();
-            let left = old_from.map_or(Duration::MAX, |from| from.saturating_sub(now));
-            let quiet = now.saturating_sub(self.kept.spoke.max(self.kept.heard));
-            let (pause, is_free) = (keepalive.saturating_sub(quiet), self.is_free());
-            let answers = async {
-                match &mut self.answers {
-                    Some(answers) => answers.await,
-                    None => std::future::pending().await,
-                }
-            };
+            let listens = self.leaves.is_none() && self.connects.is_empty();
+            let begins = OptionFuture::from(listens.then(|| front.drain().begins()));
             tokio::select! {
                 biased;
-                told = answers => {
-                    Box::pin(self.answered(told)).await?;
-                }
-                Some(came) = self.connects.next(), if !self.connects.is_empty() => {
-                    if let Some(joins) = Box::pin(self.came(came)).await? {
-                        return Ok(joins);
-                    }
-                }
-                () = &mut turn => return Err(End::Close(CloseCode::Away, "drain")),
-                _ = &mut begins => {}
+                list = &mut self.answers => Box::pin(self.answered(list)).await?,
+                Some(came) = self.connects.next() => match came {
+                    Came::Told(list) => Box::pin(self.say(list)).await?,
+                    Came::Offered(offered) => return Ok(offered),
+                },
+                Some(()) = OptionFuture::from(self.leaves.as_mut()) => return Err(Closing::Drain),
+                Some(_) = begins => {}
                 // Before what there is to hear: there may always be more.
-                () = std::future::ready(()), if left.is_zero() => {
-                    return Err(End::Close(CloseCode::Away, "recycle"));
-                }
-                message = self.stream.next(), if is_free => self.hear(message)?,
-                () = clock.sleep(pause.min(left)) => {
-                    if is_late {
-                        return Err(End::Close(CloseCode::Away, "drain"));
-                    }
-                    if left <= pause {
-                        continue;
-                    }
-                    if clock.monotonic().saturating_sub(self.kept.heard) > keepalive * SOCKET_QUIET_MAX {
-                        return Err(End::Close(CloseCode::Again, SILENT));
-                    }
+                () = async {}, if self.kept.signs.is_old(now) => return Err(Closing::Recycle),
+                heard = self.stream.next(), if has_room => self.hear(heard)?,
+                () = clock.sleep(self.kept.signs.pause(now, keepalive)) => {
+                    self.kept.signs.alarm(clock.monotonic(), keepalive)?;
                     Box::pin(self.send(Some(Message::Ping(Bytes::new())))).await?;
                 }
             }
         }
     }
 
-    fn hear(&mut self, message: Option<Result<Message, Error>>) -> Result<(), End> {
-        self.kept.heard = self.kept.exchange.front().env().clock.monotonic();
-        let text = match message {
-            Some(Ok(Message::Text(text))) => Bytes::from(text),
-            Some(Ok(Message::Binary(_))) => {
-                return Err(End::Close(CloseCode::Unsupported, "binary"));
-            }
-            Some(Ok(_)) => return Ok(()),
-            Some(Err(Error::Capacity(_))) => {
-                meters::note_beyond("message");
-                return Err(End::Close(CloseCode::Size, "too_big"));
-            }
-            Some(Err(_)) | None => return Err(End::Gone),
-        };
+    fn has_room(&self) -> bool {
         let limits = &self.kept.exchange.front().config().limits;
-        let mut messages = read(&text, limits).map_err(|rejection| match rejection.code {
-            Code::PayloadTooLarge => End::Close(CloseCode::Size, "too many messages"),
-            _ => End::Close(CloseCode::Invalid, "no Bayeux messages"),
-        })?;
-        if self.kept.exchange.is_outdated(&messages) {
-            // Its client comes back with the token that it has now.
-            return Err(End::Close(CloseCode::Again, "token_expired"));
+        self.turns.has_room(self.connects.len(), limits)
+    }
+
+    pub(crate) fn hear(&mut self, heard: Heard) -> Result<(), Closing> {
+        let Kept { exchange, signs } = &mut self.kept;
+        signs.note_heard(exchange.front().env().clock.monotonic());
+        let Some(text) = messages::text_of(heard)? else {
+            return Ok(());
+        };
+        let said = Turns::read(&text, &exchange.front().config().limits)?;
+        if exchange.is_outdated(&said) {
+            return Err(Closing::Outdated);
         }
-        let waits = matches!(&messages[..], [one] if one.is_connect());
-        if waits {
-            self.take_up(messages.remove(0));
-        } else if self.answers.is_some() {
-            self.waiting.push_back((text.len(), messages));
-        } else {
-            self.begin(messages);
-        }
+        let connect = self.turns.take(said, text.len());
+        self.connects
+            .extend(connect.map(|one| exchange.connect(one)));
+        self.begin();
         Ok(())
     }
 
-    async fn say(&mut self, told: Result<Vec<u8>, Rejection>) -> Result<(), End> {
-        // Its client comes back and asks again.
-        let told = told.map_err(|_| End::Close(CloseCode::Again, LATER))?;
-        let text = Utf8Bytes::try_from(Bytes::from(told)).expect("answers are UTF-8");
-        self.send(Some(Message::Text(text))).await
+    /// Begins to answer what has its turn now, if anything has.
+    fn begin(&mut self) {
+        if let Some(said) = self.turns.begin() {
+            let exchange = self.kept.exchange.clone();
+            let answers = async move { exchange.answer_all(&said).await };
+            self.answers = answers.boxed().fuse();
+        }
+    }
+
+    /// Says the answers to what had its turn.
+    async fn answered(&mut self, list: List) -> Result<(), Closing> {
+        if self.turns.end() {
+            let mut patience = self.kept.exchange.front().env().clock.sleep(PARTING_TIME);
+            while let Some(came) = within(&mut patience, self.connects.next()).await.flatten() {
+                match came {
+                    Came::Told(list) => self.say(list).await?,
+                    Came::Offered(offered) => self.connects.push(offered.declined()),
+                }
+            }
+        }
+        self.begin();
+        self.say(list).await
+    }
+
+    async fn say(&mut self, list: List) -> Result<(), Closing> {
+        let list = list.map_err(|_| Closing::Later)?;
+        self.send(Some(messages::text(list))).await
     }
 
     /// Writes what is still to be written, and `message` behind it.
-    async fn send(&mut self, message: Option<Message>) -> Result<(), End> {
-        let front = self.kept.exchange.front().clone();
+    pub(crate) async fn send(&mut self, message: Option<Message>) -> Result<(), Closing> {
+        let Kept { exchange, signs } = &mut self.kept;
         if message.is_some() {
-            self.kept.spoke = front.env().clock.monotonic();
+            signs.note_spoke(exchange.front().env().clock.monotonic());
         }
-        let sending = async {
-            match message {
-                Some(message) => self.stream.send(message).await,
-                None => self.stream.flush().await,
-            }
+        let patience = match self.is_ending {
+            true => SOCKET_LAST_WRITE_TIME,
+            false => exchange.front().config().stall_time,
         };
-        tokio::select! {
-            biased;
-            sent = sending => sent.map_err(|_| End::Gone),
-            () = front.env().clock.sleep(front.config().stall_time) => {
-                Err(End::Close(CloseCode::Again, SLOW))
+        messages::send(&mut self.stream, message, (exchange.front(), patience)).await
+    }
+
+    /// Brings it to its end. The stream, to be closed.
+    pub(crate) async fn end(mut self: Box<Self>, closing: Closing) -> S {
+        let front = Arc::clone(self.kept.exchange.front());
+        let clock = &front.env().clock;
+        self.is_ending = true;
+        if !closing.is_for_a_message() {
+            within(&mut clock.sleep(LAST_TIME), self.hear_last()).await;
+        }
+        let finishing = self.finish(closing.is_heard());
+        within(&mut clock.sleep(front.time_to_finish()), finishing).await;
+        if let Some(frame) = closing.frame() {
+            messages::close(&mut self.stream, None, frame, (&front, LINGER_TIME)).await;
+        }
+        self.stream.into_inner().into_inner()
+    }
+
+    /// Takes what has come and was not read, as while a cohort waited for the log.
+    async fn hear_last(&mut self) -> Option<()> {
+        for _ in 0..Turns::WAITING_MAX {
+            let heard = self.has_room().then(|| self.stream.next())?.await;
+            self.hear(heard).ok()?;
+        }
+        None
+    }
+
+    /// Answers what came before the end; that is said for as long as the client `hears`.
+    async fn finish(&mut self, mut hears: bool) {
+        while !self.turns.is_idle() {
+            if !hears {
+                self.connects.clear();
+                self.turns.keep_what_outlives();
+            }
+            self.begin();
+            let list = (&mut self.answers).await;
+            if !hears {
+                self.turns.end();
+            } else if let Err(closing) = self.answered(list).await {
+                hears = closing.is_heard();
             }
         }
     }
 }
 
-/// Reads what came together. Beyond the limit that is an event that is too large as well: it is refused by its number, as Faye's
-/// client sends again what has no answer.
-fn read(text: &Bytes, limits: &Limits) -> Result<Vec<Asked>, Rejection> {
-    if text.len() > limits.body_bytes && bayeux::is_one(text) {
-        let wide = Limits {
-            body_bytes: text.len(),
-            ..limits.clone()
-        };
-        let messages = bayeux::parse(text, &wide)?;
-        if let [one] = &messages[..]
-            && let bayeux::Asked::Publish { data: Some(data) } = &one.asked
-            && data.len() > limits.payload_bytes
-        {
-            return Ok(messages);
-        }
+/// What `work` comes to, unless the `time` is over before.
+async fn within<T>(time: &mut BoxFuture<'static, ()>, work: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        done = work => Some(done),
+        () = time => None,
     }
-    bayeux::parse(text, limits)
 }

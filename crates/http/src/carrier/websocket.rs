@@ -16,29 +16,30 @@ mod waiting;
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures_util::{FutureExt as _, SinkExt, StreamExt};
+use futures_util::{FutureExt as _, StreamExt};
 use halley_auth::{Ended, Who};
 use halley_env::BoxFuture;
 use halley_hub::{SubscribeRequest, Subscription};
+use halley_wire::limits::SOCKET_QUIET_MAX;
 use halley_wire::{
+    closing::Closing,
     cursor::format,
     socket::{self, Asked, Id, Question},
 };
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_tungstenite::{
-    WebSocketStream,
-    tungstenite::{Error, Message, protocol::frame::coding::CloseCode},
-};
+use tokio_tungstenite::tungstenite::{Message, protocol::frame::coding::CloseCode};
 
-use super::{cohort::has_company, server_end};
+use super::{
+    cohort::has_company,
+    messages::{self, Heard, Messages},
+};
 use crate::{
     front::Front,
-    limits::{SOCKET_BUFFER_BYTES, SOCKET_FULL_TIME, SOCKET_QUIET_MAX},
+    limits::{SOCKET_BUFFER_BYTES, SOCKET_FULL_TIME},
     meters::{self, Held},
     reject::Reject,
     who,
 };
-use frames::Watched;
 use opening::{Done, Leased, Opening};
 use publishing::Publishing;
 use readings::Readings;
@@ -69,6 +70,15 @@ enum End {
     Gone(&'static str),
     /// It is told why first.
     Close(CloseCode, &'static str),
+}
+
+impl From<Closing> for End {
+    fn from(closing: Closing) -> Self {
+        match closing.frame() {
+            Some((code, reason)) => Self::Close(code.into(), reason),
+            None => Self::Gone("client"),
+        }
+    }
 }
 
 impl Opened {
@@ -117,7 +127,7 @@ struct Socket<S> {
     who: Who,
     /// It has shown nothing but a token that is not good.
     is_stranger: bool,
-    stream: WebSocketStream<Watched<S>>,
+    stream: Messages<S>,
     readings: Readings,
     opening: Opening,
     publishing: Publishing,
@@ -145,7 +155,7 @@ struct Socket<S> {
 
 /// What there is to do.
 enum Woke {
-    Message(Option<Result<Message, Error>>),
+    Message(Heard),
     Published(Vec<u8>),
     Done(Id, Done),
     /// A subscription is not allowed any more.
@@ -167,9 +177,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
         let clock = &front.env().clock;
         let now = clock.monotonic();
         let message_bytes = front.config().limits.message_bytes;
-        let stream = Watched::new(stream, &read);
         Self {
-            stream: server_end(stream, read, message_bytes, SOCKET_BUFFER_BYTES).await,
+            stream: messages::open(stream, read, message_bytes, SOCKET_BUFFER_BYTES).await,
             readings: Readings::new(front),
             opening: Opening::default(),
             publishing: Publishing::new(front),
@@ -255,8 +264,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
             self.hear(message).await?;
             return Ok(false);
         }
-        let written = self.stream.flush().now_or_never();
-        Ok(matches!(written, Some(Ok(()))) && self.stream.get_ref().is_between())
+        Ok(messages::is_between(&mut self.stream))
     }
 
     async fn wakes(&mut self) -> Woke {
@@ -306,28 +314,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
         (since + SOCKET_FULL_TIME).saturating_sub(now)
     }
 
-    async fn hear(&mut self, message: Option<Result<Message, Error>>) -> Result<(), End> {
+    async fn hear(&mut self, message: Heard) -> Result<(), End> {
         self.unanswered = 0;
-        let text = match message {
-            Some(Ok(Message::Text(text))) => Bytes::from(text),
-            Some(Ok(Message::Binary(_))) => {
-                return Err(End::Close(CloseCode::Unsupported, "binary"));
-            }
-            Some(Ok(Message::Ping(_) | Message::Pong(_) | Message::Frame(_))) => return Ok(()),
-            Some(Ok(Message::Close(_))) => {
-                // The answer to it, which a browser waits for.
-                let _gone = self.written(None).await;
-                return Err(End::Gone("client"));
-            }
-            Some(Err(Error::Utf8(_))) => return Err(End::Close(CloseCode::Invalid, "not_utf8")),
-            Some(Err(Error::Capacity(_))) => {
-                meters::note_beyond("message");
-                return Err(End::Close(CloseCode::Size, "too_big"));
-            }
-            Some(Err(Error::Protocol(_))) => {
-                return Err(End::Close(CloseCode::Protocol, "protocol"));
-            }
-            Some(Err(_)) | None => return Err(End::Gone("client")),
+        if matches!(message, Some(Ok(Message::Close(_)))) {
+            // The answer to it, which a browser waits for.
+            let _gone = self.written(None).await;
+            return Err(Closing::Gone.into());
+        }
+        let Some(text) = messages::text_of(message)? else {
+            return Ok(());
         };
         let question = match socket::parse(&text, &self.front.config().limits) {
             Ok(question) => question,

@@ -20,7 +20,7 @@ use percent_encoding::percent_decode;
 use crate::{
     answer::{Answer, JSON, RESOURCE_POLICY, X_ACCEL_BUFFERING, whole},
     body,
-    carrier::{self, bayeux::Opened},
+    carrier::{self, bayeux::Kept},
     endpoint::ws,
     front::{Front, Replied, check_quota, now},
     received::Received,
@@ -30,7 +30,9 @@ use crate::{
 };
 
 pub(crate) use browsers::{Browsers, browser_of};
-pub(crate) use exchange::{Connect, Exchange, Regular, Wrong, usual_answer, write_events};
+pub(crate) use exchange::{
+    Came, Connect, Exchange, List, Offered, Regular, Wrong, usual_answer, write_events,
+};
 
 /// What its answers are counted as.
 pub(crate) const LABEL: &str = "bayeux";
@@ -195,6 +197,6 @@ fn socket(front: &Arc<Front>, parts: &Parts) -> Result<Answer, Reject> {
     front.cors().check_page(parts)?;
     admit(front, parts)?;
     let exchange = Exchange::new(front, who::who(front, parts, Cookies::Count), Ok(()));
-    let opened = carrier::Opened::Bayeux(Opened::new(exchange.on_socket()));
+    let opened = carrier::Opened::Bayeux(Kept::new(Box::new(exchange.on_socket())));
     Ok(ws::agreed(accept, opened))
 }

@@ -54,7 +54,7 @@ impl Open {
                 _ if !is_all => None,
                 Way::Polls(polls) => polls.next(heard),
                 Way::Socket(kept) => {
-                    kept.heard = now;
+                    kept.signs.note_heard(now);
                     if frames::are_pongs(heard) {
                         continue;
                     }

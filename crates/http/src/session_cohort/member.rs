@@ -62,14 +62,17 @@ impl Way {
     pub(super) fn stay_alone(&mut self) {
         match self {
             Self::Polls(polls) => polls.client.alone = ALONE_REQUESTS,
-            Self::Socket(kept) => kept.alone = ALONE_REQUESTS,
+            Self::Socket(kept) => kept.exchange.stay_alone(),
         }
     }
 
     fn go_on(self, leaver: Leaver) {
         match self {
             Self::Polls(polls) => polls.go_on(leaver),
-            Self::Socket(kept) => kept.go_on(leaver),
+            Self::Socket(kept) => {
+                let tasks = kept.exchange.front().tasks().clone();
+                tasks.run(super::sockets::go_on(kept, leaver));
+            }
         }
     }
 }
@@ -103,17 +106,17 @@ impl Comer {
 impl Member {
     /// Whether an answer that it is given `now` would have to be another than the usual one.
     pub(super) fn is_unusual(&mut self, now: Duration) -> bool {
-        let old_from = match &self.way {
-            Way::Polls(polls) => polls.client.old_from,
-            Way::Socket(kept) => kept.old_from,
+        let is_old = match &self.way {
+            Way::Polls(polls) => polls.client.old_from.is_some_and(|from| from <= now),
+            Way::Socket(kept) => kept.signs.is_old(now),
         };
-        old_from.is_some_and(|from| from <= now) || !self.regular.may_read(now)
+        is_old || !self.regular.may_read(now)
     }
 
     /// Writes `now` what is taken at once; `false` where that is not all, and it has to leave.
     pub(super) fn write(&mut self, bytes: &[u8], now: Duration) -> bool {
         if let Way::Socket(kept) = &mut self.way {
-            kept.spoke = now;
+            kept.signs.note_spoke(now);
         }
         // Of an error it learns again by itself, and reads what its client has said before.
         let count = self.stream.write(bytes).unwrap_or(0);

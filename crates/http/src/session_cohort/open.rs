@@ -5,7 +5,7 @@
 use std::{future::pending, io, sync::Arc, task::Waker, time::Duration};
 
 use halley_net::Gathering;
-use halley_session::{Apart, Batch, Cohort, Kind};
+use halley_session::{Apart, Batch, Cohort, Fit, Kind};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::{
@@ -16,8 +16,8 @@ use crate::{
     carrier::cohort::Ears,
     front::Front,
     limits::{
-        GATHERED_FOR, GATHERED_FROM, LOOKED_AT, MOVED_AT, SESSIONS_FEW, SESSIONS_FEW_TIME,
-        STUCK_TIME,
+        AHEAD_LOOK, AHEAD_TIME, GATHERED_FOR, GATHERED_FROM, LOOKED_AT, MOVED_AT, SESSIONS_FEW,
+        SESSIONS_FEW_TIME, STUCK_TIME,
     },
 };
 
@@ -32,6 +32,9 @@ pub(super) struct Open {
     ears: Arc<Ears>,
     /// Has come, and was not looked at yet.
     comer: Option<Box<Comer>>,
+    /// Those that wait for it to come as far as they are, each with until when; and when they are looked at next.
+    ahead: Vec<(Duration, Box<Comer>)>,
+    looks_ahead: Duration,
     /// Those of keys and revocations that its members' rights were held against.
     changes: u64,
     /// When it last had members enough to be worth its descriptors.
@@ -64,7 +67,7 @@ pub(super) async fn serve(front: Arc<Front>, kind: Kind, mut comers: Comers, mem
     let mut open = Open::begin(&front, &kind, &mut first).await;
     match &mut open {
         Some(open) => {
-            open.admit(*first);
+            open.comer = Some(first);
             while open.step(&mut comers, &members).await.is_ok() {
                 tokio::task::consume_budget().await;
             }
@@ -98,6 +101,8 @@ impl Open {
             cohort: Cohort::begin(kind.clone(), first.connect.connecting()).await?,
             ears: Arc::default(),
             comer: None,
+            ahead: Vec::new(),
+            looks_ahead: Duration::ZERO,
             pings: None,
             was_worth: front.env().clock.monotonic(),
         })
@@ -118,7 +123,7 @@ impl Open {
         }
         self.let_go().await;
         members.set(self.cohort.len());
-        if comers.is_closed() || comers.is_empty() && !self.is_worth() {
+        if comers.is_closed() || comers.is_empty() && self.ahead.is_empty() && !self.is_worth() {
             return Err(End);
         }
         let expects = self.cohort.answered() >= GATHERED_FROM && (has_heard || has_answered);
@@ -148,19 +153,30 @@ impl Open {
             () = async { clock.sleep(STUCK_TIME).await } => {}
         }
         turn_away(comers).await;
+        self.ahead.drain(..).for_each(|(_, comer)| comer.go_on());
         self.cohort.release_others();
         self.let_go().await;
         self.cohort.next(may_not).await
     }
 
-    /// Takes care of all who have come.
+    /// Takes care of all who have come; of those that are ahead of it now and then.
     async fn admit_all(&mut self, comers: &mut Comers) {
-        if let Some(comer) = self.comer.take() {
-            self.admit(*comer);
+        let now = self.front.env().clock.monotonic();
+        let mut all = Vec::new();
+        if now >= self.looks_ahead {
+            (all, self.looks_ahead) = (std::mem::take(&mut self.ahead), now + AHEAD_LOOK);
         }
-        for count in 1..=comers.len() {
-            let Ok(comer) = comers.try_recv() else { break };
-            self.admit(*comer);
+        let new = (0..comers.len()).map_while(|_| comers.try_recv().ok());
+        let new = self.comer.take().into_iter().chain(new);
+        all.extend(new.map(|comer| (now + AHEAD_TIME, comer)));
+        for (count, (until, mut comer)) in (1..).zip(all) {
+            match self.cohort.fit(comer.connect.connecting()) {
+                Some(fit) => self.admit(*comer, fit),
+                None if now < until && self.cohort.is_behind(comer.connect.connecting()) => {
+                    self.ahead.push((until, comer));
+                }
+                None => comer.go_on(),
+            }
             if count % MOVED_AT == 0 {
                 tokio::task::yield_now().await;
             }
@@ -185,11 +201,16 @@ impl Open {
                 None => pending().await,
             }
         };
+        let ahead = match self.ahead.is_empty() {
+            true => Box::pin(pending()),
+            false => clock.sleep(self.looks_ahead.saturating_sub(clock.monotonic())),
+        };
         tokio::select! {
             biased;
             () = self.cohort.ready() => {}
             () = pings => {}
             Some(comer) = comers.recv() => self.comer = Some(comer),
+            () = ahead => self.looks_ahead = Duration::ZERO,
             () = self.ears.came() => {}
             () = front.access().changed(self.changes) => {}
             heard = requests => heard?,
@@ -197,11 +218,8 @@ impl Open {
         Ok(())
     }
 
-    /// Takes care of one more, if that lacks no other events than the cohort's.
-    fn admit(&mut self, mut comer: Comer) {
-        let Some(fit) = self.cohort.fit(comer.connect.connecting()) else {
-            return comer.go_on();
-        };
+    /// Takes care of one more.
+    fn admit(&mut self, comer: Comer, fit: Fit) {
         if matches!(comer.way, Way::Socket(_)) && self.pings.is_none() {
             self.pings = Some(self.next_pings());
         }
@@ -261,6 +279,7 @@ impl Open {
         if let Some(comer) = self.comer.take() {
             comer.go_on();
         }
+        self.ahead.drain(..).for_each(|(_, comer)| comer.go_on());
         for number in self.cohort.numbers() {
             self.cohort.release(number);
         }

@@ -5,10 +5,7 @@
 use std::time::Duration;
 
 use super::{member::Way, open::Open};
-use crate::{
-    carrier::websocket::frames,
-    limits::{MOVED_AT, SOCKET_QUIET_MAX},
-};
+use crate::{carrier::websocket::frames, limits::MOVED_AT};
 
 /// How often it is looked for those that are quiet, within the time that one may be.
 const LOOKS: u32 = 3;
@@ -36,10 +33,9 @@ impl Open {
             let Way::Socket(kept) = &member.way else {
                 continue;
             };
-            let is_silent = now.saturating_sub(kept.heard) > keepalive * SOCKET_QUIET_MAX;
-            let is_due = kept.spoke + keepalive <= next;
-            if is_silent
-                || kept.is_old(next)
+            let is_due = kept.signs.needs_ping(next, keepalive);
+            if kept.signs.is_silent(now, keepalive)
+                || kept.signs.is_old(next)
                 || member.is_unusual(now)
                 || is_due && !member.write(&ping, now)
             {

@@ -104,6 +104,24 @@ async fn answers_are_the_same_to_the_byte() {
     }
 }
 
+#[tokio::test]
+async fn who_has_just_subscribed_joins_before_any_event() {
+    for confirms in [true, false] {
+        let (node, _clock) = leaping(from(1)).await;
+        let mut all = Vec::new();
+        for _ in 0..20 {
+            let mut one = Regular::new(&node, confirms).await;
+            one.wait().await;
+            all.push(one);
+        }
+        until_together(&node, all.len()).await;
+        node.publish("/a", "1").await;
+        for one in &mut all {
+            assert_eq!(one.hears().await, [1]);
+        }
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_get_everything_once_whatever_they_say_meanwhile() {
     const LAST: u64 = 200;

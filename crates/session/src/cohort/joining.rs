@@ -165,6 +165,14 @@ impl<T> Cohort<T> {
         })
     }
 
+    /// Whether a request is further than this node has heard that the log is, as for a moment after it has subscribed. By itself
+    /// it would be given nothing either, and it may [fit](Cohort::fit) soon.
+    pub fn is_behind(&mut self, connecting: &mut Connecting) -> bool {
+        let (cluster, now) = (self.recent.cluster, self.recent.subscription.cursor());
+        let wants = connecting.wants();
+        wants.is_some_and(|(_, _, wants)| wants.are_ahead_of(cluster, &now))
+    }
+
     /// Makes it a member, and gives its number. What `waker` makes of that is woken when the member is to be
     /// [looked at](Cohort::look_at).
     pub fn admit(

@@ -5,18 +5,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::{SinkExt as _, StreamExt as _};
+use halley_wire::limits::SOCKET_QUIET_MAX;
 use halley_wire::socket::{self, Asked, Id, Question, Refused};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_tungstenite::tungstenite::{
-    Message, Utf8Bytes,
-    protocol::{CloseFrame, frame::coding::CloseCode},
-};
+use tokio_tungstenite::tungstenite::{Message, protocol::frame::coding::CloseCode};
 
 use super::{End, RECYCLE, Socket, TOKEN_EXPIRED};
 use crate::{
-    carrier::streamed::retry_ms,
-    limits::{LINGER_TIME, RETRY_LATER_MS, RETRY_SOON_MS, SOCKET_QUIET_MAX, VANISHED_AFTER_STALL},
+    carrier::{messages, streamed::retry_ms},
+    limits::{
+        LINGER_TIME, RETRY_LATER_MS, RETRY_SOON_MS, SOCKET_LAST_WRITE_TIME, VANISHED_AFTER_STALL,
+    },
     meters,
     reject::Reject,
 };
@@ -51,8 +50,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
     }
 
     pub(super) async fn tell(&mut self, message: Vec<u8>) -> Result<(), End> {
-        let text = Utf8Bytes::try_from(Bytes::from(message)).expect("messages are UTF-8");
-        self.send(Message::Text(text)).await
+        self.send(messages::text(message)).await
     }
 
     async fn send(&mut self, message: Message) -> Result<(), End> {
@@ -62,27 +60,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
     /// Writes what was begun, and a message, if the client takes it in time.
     pub(super) async fn written(&mut self, message: Option<Message>) -> Result<(), End> {
         let clock = Arc::clone(&self.front.env().clock);
-        let began = clock.monotonic();
-        let stream = &mut self.stream;
-        let sending = async {
-            match message {
-                Some(message) => stream.send(message).await,
-                None => stream.flush().await,
-            }
-        };
-        let sent = tokio::select! {
-            biased;
-            sent = sending => sent.map_err(|_| End::Gone("client")),
-            () = clock.sleep(self.front.config().stall_time) => {
-                Err(End::Close(CloseCode::Again, "slow"))
-            }
-        };
+        let (began, patience) = (clock.monotonic(), self.front.config().stall_time);
+        let sent = messages::send(&mut self.stream, message, (&self.front, patience)).await;
         self.spoke = clock.monotonic();
         if self.spoke > began + self.front.config().keepalive {
             // Who takes at last what was kept for it is there, and has yet to come to the pings among it.
             self.unanswered = 0;
         }
-        sent
+        Ok(sent?)
     }
 
     /// Publishes what came whole before the end, within the time that a publish may take. What becomes of it is said for as long as
@@ -96,7 +81,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
                     return;
                 }
                 let result = self.publishing.next().await;
-                hears = hears && self.tell(result).await.is_ok();
+                let (result, patience) = (
+                    Some(messages::text(result)),
+                    (&*front, SOCKET_LAST_WRITE_TIME),
+                );
+                hears = hears
+                    && messages::send(&mut self.stream, result, patience)
+                        .await
+                        .is_ok();
             }
         };
         tokio::select! {
@@ -144,30 +136,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
             _ => RETRY_LATER_MS,
         };
         let told = socket::closing(reason, retry_ms(&self.front, retry));
-        let text = Utf8Bytes::try_from(Bytes::from(told)).expect("messages are UTF-8");
-        let frame = CloseFrame {
-            code,
-            reason: Utf8Bytes::from_static(reason),
-        };
-        let clock = Arc::clone(&self.front.env().clock);
-        let goodbye = async {
-            self.stream.feed(Message::Text(text)).await?;
-            self.stream.close(Some(frame)).await
-        };
         // A slow reader has not read what came before: its buffers are full, and it is waited for once more.
         let patience = match code {
             CloseCode::Again => VANISHED_AFTER_STALL,
             _ => LINGER_TIME,
         };
-        tokio::select! {
-            said = goodbye => if said.is_err() { return },
-            () = clock.sleep(patience) => return,
-        }
-        // The client's own close; what it says before has no answer any more.
-        let closing = async { while let Some(Ok(_)) = self.stream.next().await {} };
-        tokio::select! {
-            () = closing => {}
-            () = clock.sleep(LINGER_TIME) => {}
-        }
+        let (last, frame) = (Some(messages::text(told)), (code.into(), reason));
+        messages::close(&mut self.stream, last, frame, (&self.front, patience)).await;
     }
 }

@@ -16,6 +16,7 @@ use halley_auth::Who;
 use halley_hub::{Delivery, Found, Leaver, Numbered, Subscription, Written};
 use halley_log::quotas::Counted;
 use halley_net::Line;
+use halley_wire::limits::SOCKET_QUIET_MAX;
 use halley_wire::socket::{self, Id};
 use tokio::net::TcpStream;
 
@@ -27,7 +28,7 @@ use crate::{
     },
     frame::Encoded,
     front::Front,
-    limits::{ALONE_TIME, DISCARDED_BYTES, SOCKET_QUIET_MAX, SPOKE_LATELY},
+    limits::{ALONE_TIME, DISCARDED_BYTES, SPOKE_LATELY},
     meters::{self, Held, Meters},
 };
 

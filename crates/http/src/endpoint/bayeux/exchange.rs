@@ -24,10 +24,13 @@ use crate::{
 mod connecting;
 mod publishing;
 
-pub(crate) use connecting::{Connect, Regular, usual_answer, write_events};
+pub(crate) use connecting::{Came, Connect, Offered, Regular, usual_answer, write_events};
 
 /// Channels between a client and a server: nobody else reads them, and here nobody does.
 const SERVICE: &str = "/service/";
+
+/// Answers in JSON; or why a request for events cannot be answered now.
+pub(crate) type List = Result<Vec<u8>, Rejection>;
 
 /// What answers the messages of one request, or of one socket.
 #[derive(Clone, Debug)]
@@ -45,7 +48,10 @@ pub(crate) struct Exchange {
 /// By what a client asks.
 #[derive(Clone, Debug)]
 enum Way {
-    Socket,
+    Socket {
+        /// So many requests for events are not offered to a cohort; none is, without this.
+        alone: Option<u8>,
+    },
     /// Requests: of this browser, where only so many of its requests may wait.
     Requests(Option<String>),
 }
@@ -155,7 +161,7 @@ impl Exchange {
 
     /// The same, on a WebSocket.
     pub(crate) fn on_socket(self) -> Self {
-        let way = Way::Socket;
+        let way = Way::Socket { alone: None };
         Self { way, ..self }
     }
 

@@ -2,6 +2,7 @@
 //!
 //! Invariant: one that waits holds little beside its session's place among those that wait for the same.
 
+mod offering;
 mod regular;
 mod right;
 
@@ -26,6 +27,7 @@ use crate::{
     reject::Reject,
 };
 
+pub(crate) use offering::{Came, Offered};
 use regular::Same;
 pub(crate) use regular::{Regular, usual_answer};
 use right::Right;
@@ -100,7 +102,7 @@ impl Exchange {
             is_alone,
             holds: is_alone && !wait.is_zero(),
             client: who.address,
-            budget: bayeux_budget(&config.limits, matches!(self.way, Way::Socket)),
+            budget: bayeux_budget(&config.limits, matches!(self.way, Way::Socket { .. })),
         };
         // Also of a session that reads nothing yet, a token ends.
         let access = self.front.access();

@@ -1,0 +1,120 @@
+//! Messages of text on a WebSocket, whatever they say: what its carriers have in common.
+//!
+//! Invariant: a client that takes nothing for too long is not waited for.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{FutureExt as _, SinkExt as _, StreamExt as _};
+use halley_wire::closing::Closing;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_tungstenite::{
+    WebSocketStream,
+    tungstenite::{
+        Error, Message, Utf8Bytes,
+        protocol::{CloseFrame, Role, WebSocketConfig},
+    },
+};
+
+use super::websocket::frames::Watched;
+use crate::{front::Front, limits::LINGER_TIME, meters};
+
+/// What a WebSocket travels by: a connection, or a stream of HTTP/2.
+pub(crate) trait Duplex: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Duplex for S {}
+
+/// This node's end of one.
+pub(crate) type Messages<S> = WebSocketStream<Watched<S>>;
+/// What reading it comes to.
+pub(crate) type Heard = Option<Result<Message, Error>>;
+
+/// One of which `read` has come already, whose messages have `message_bytes` at most, and of which `buffer_bytes` are read at a
+/// time.
+pub(crate) async fn open<S: Duplex>(
+    stream: S,
+    read: Bytes,
+    message_bytes: usize,
+    buffer_bytes: usize,
+) -> Messages<S> {
+    let config = WebSocketConfig::default()
+        .read_buffer_size(buffer_bytes)
+        .write_buffer_size(0)
+        .max_message_size(Some(message_bytes))
+        .max_frame_size(Some(message_bytes));
+    let stream = Watched::new(stream, &read);
+    WebSocketStream::from_partially_read(stream, read.into(), Role::Server, Some(config)).await
+}
+
+/// The text that was `heard`; nothing of a frame that only concerns the socket.
+pub(crate) fn text_of(heard: Heard) -> Result<Option<Bytes>, Closing> {
+    match heard.ok_or(Closing::Gone)? {
+        Ok(Message::Text(text)) => Ok(Some(text.into())),
+        Ok(Message::Binary(_)) => Err(Closing::Binary),
+        Ok(_) => Ok(None),
+        Err(Error::Utf8(_)) => Err(Closing::NotUtf8),
+        Err(Error::Capacity(_)) => {
+            meters::note_beyond("message");
+            Err(Closing::TooBig)
+        }
+        Err(Error::Protocol(_)) => Err(Closing::Protocol),
+        Err(_) => Err(Closing::Gone),
+    }
+}
+
+/// The message of this JSON.
+pub(crate) fn text(json: Vec<u8>) -> Message {
+    Message::Text(Utf8Bytes::try_from(Bytes::from(json)).expect("JSON is UTF-8"))
+}
+
+/// Writes what was begun, and a `message`, if the client takes it within `patience`.
+pub(crate) async fn send<S: Duplex>(
+    messages: &mut Messages<S>,
+    message: Option<Message>,
+    (front, patience): (&Front, Duration),
+) -> Result<(), Closing> {
+    let sending = async {
+        match message {
+            Some(message) => messages.send(message).await,
+            None => messages.flush().await,
+        }
+    };
+    tokio::select! {
+        biased;
+        sent = sending => sent.map_err(|_| Closing::Gone),
+        () = front.env().clock.sleep(patience) => Err(Closing::Slow),
+    }
+}
+
+/// Whether all that was read are whole messages, and all that was sent is written: others can take over.
+pub(crate) fn is_between<S: Duplex>(messages: &mut Messages<S>) -> bool {
+    let written = messages.flush().now_or_never();
+    matches!(written, Some(Ok(()))) && messages.get_ref().is_between()
+}
+
+/// Closes it behind a `last` message, if the client takes that within `patience`, and waits a moment for its own close: what
+/// it says before has no answer any more.
+pub(crate) async fn close<S: Duplex>(
+    messages: &mut Messages<S>,
+    last: Option<Message>,
+    (code, reason): (u16, &'static str),
+    (front, patience): (&Front, Duration),
+) {
+    let (code, reason) = (code.into(), Utf8Bytes::from_static(reason));
+    let clock = &front.env().clock;
+    let goodbye = async {
+        if let Some(last) = last {
+            messages.feed(last).await?;
+        }
+        messages.close(Some(CloseFrame { code, reason })).await
+    };
+    tokio::select! {
+        said = goodbye => if said.is_err() { return },
+        () = clock.sleep(patience) => return,
+    }
+    let closing = async { while let Some(Ok(_)) = messages.next().await {} };
+    tokio::select! {
+        () = closing => {}
+        () = clock.sleep(LINGER_TIME) => {}
+    }
+}
