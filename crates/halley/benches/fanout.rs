@@ -2,7 +2,7 @@
 //!
 //! The real program beside a bare loop, and beside nchan where it is installed, in turn within one sitting; the server on
 //! one core, readers and publishers on another. A row alone: its name as an argument; `--pairs` says how often servers take
-//! turns, `--seconds` how long one turn is.
+//! turns, `--seconds` how long one turn is; with `--targets` the rows of sessions fail where a figure is missed.
 #![allow(clippy::print_stdout, reason = "a benchmark prints its table")]
 
 mod support;
@@ -31,6 +31,8 @@ mod sides;
 mod sitting;
 #[path = "fanout/table.rs"]
 mod table;
+#[path = "fanout/targets.rs"]
+mod targets;
 
 use std::{io, process::ExitCode};
 

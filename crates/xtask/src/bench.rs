@@ -17,6 +17,17 @@ pub(crate) struct Arguments {
     arguments: Vec<String>,
 }
 
+impl Arguments {
+    /// What CometD's clients cost, held against its targets.
+    pub(crate) fn sessions() -> Self {
+        let arguments = ["sessions", "plain", "session-sockets", "--targets"];
+        Self {
+            name: Some("fanout".to_owned()),
+            arguments: arguments.map(str::to_owned).into(),
+        }
+    }
+}
+
 /// (package, program): each prints its own table.
 const BENCHES: &[(&str, &str)] = &[
     ("halley-shard", "apply_and_read"),

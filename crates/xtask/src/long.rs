@@ -1,6 +1,6 @@
 //! What takes longer than CI allows: `cargo xtask long`.
 //!
-//! Invariant: every part but the containers is one that CI runs too, with a larger number; each number is named and printed,
+//! Invariant: every part but the containers and the cost of sessions is one that CI runs too, with a larger number; each number is named and printed,
 //! and can be given by the environment. (Of fuzzing CI replays the inputs that are kept.)
 
 mod million;
@@ -8,7 +8,7 @@ mod million;
 use anyhow::bail;
 
 use crate::{
-    bugs, chaos, fuzz, image,
+    bench, bugs, chaos, fuzz, image,
     run::{of_all, run},
     sim,
     test::{self, parts},
@@ -45,7 +45,7 @@ const CLIENTS: &[Count] = &[(
     "seconds for which a stream behind nginx and HAProxy is idle before it must deliver",
 )];
 
-/// All of it, or one part that is not among all.
+/// All of it, or one part; the million is not among all.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
@@ -56,6 +56,8 @@ pub(crate) struct Arguments {
 enum Part {
     /// A million subscribers of one cluster on this machine, each of whom gets every event.
     Million(million::Arguments),
+    /// Memory and processor time of CometD's clients, beside CometD's own server: fails where a target is missed.
+    Sessions,
 }
 
 /// Runs what was asked for.
@@ -63,6 +65,7 @@ pub(crate) fn run_part(arguments: &Arguments) -> anyhow::Result<()> {
     match &arguments.part {
         None => all(),
         Some(Part::Million(arguments)) => million::run_all(arguments),
+        Some(Part::Sessions) => sessions(),
     }
 }
 
@@ -89,6 +92,8 @@ fn all() -> anyhow::Result<()> {
     for arguments in chaos::Arguments::long() {
         note("chaos", chaos::strike(&arguments));
     }
+    println!("== what CometD's clients cost");
+    note("sessions", sessions().map(|()| Vec::new()));
     println!("== the image, and a cluster of its containers");
     note("containers", image::run_all(&image::Arguments::default()));
     println!("== every planted bug looked for");
@@ -98,6 +103,10 @@ fn all() -> anyhow::Result<()> {
         bail!("failed: {}", failed.join(", "));
     }
     Ok(())
+}
+
+fn sessions() -> anyhow::Result<()> {
+    bench::run(&bench::Arguments::sessions())
 }
 
 fn histories() -> anyhow::Result<Vec<String>> {

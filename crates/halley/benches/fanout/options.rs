@@ -11,6 +11,8 @@ pub(crate) struct Options {
     pub(crate) time: Duration,
     /// Readers of the one channel.
     pub(crate) readers: u32,
+    /// A row that has targets fails where it misses one.
+    pub(crate) targets: bool,
 }
 
 impl Options {
@@ -18,7 +20,7 @@ impl Options {
         let names: Vec<_> = names.collect();
         let usage = || {
             format!(
-                "usage: [ROW…] [--pairs 15] [--seconds 1] [--readers 10000]; rows are {}",
+                "usage: [ROW…] [--pairs 15] [--seconds 1] [--readers 10000] [--targets]; rows are {}",
                 names.join(", ")
             )
         };
@@ -27,6 +29,7 @@ impl Options {
             pairs: 15,
             time: Duration::from_secs(1),
             readers: 10_000,
+            targets: false,
         };
         let mut arguments = std::env::args().skip(1);
         while let Some(argument) = arguments.next() {
@@ -34,6 +37,7 @@ impl Options {
             match argument.as_str() {
                 // Cargo's own.
                 "--bench" => {}
+                "--targets" => options.targets = true,
                 "--pairs" => options.pairs = number().ok_or_else(usage)? as usize,
                 "--readers" => options.readers = number().ok_or_else(usage)? as u32,
                 "--seconds" => {

@@ -11,6 +11,7 @@ use crate::{
     sides::Side,
     sitting::{Sitting, Turn, figures},
     table::{self, thousands},
+    targets::{Measured, POLL_BYTES, SOCKET_BYTES},
 };
 
 /// Users of the experiment of 2007, who get a message a second.
@@ -41,17 +42,26 @@ pub(crate) fn polls(options: &Options) -> io::Result<()> {
     let nchan = Side::nchan()?.map(|side| side.by(Transport::NchanPoll));
     let halley = Side::halley()?.by(Transport::Poll);
     let sides: Vec<Side> = [halley].into_iter().chain(nchan).collect();
-    clients(options, "long polls", &sides)
+    clients(options, "long polls", &sides).map(drop)
 }
 
 /// Clients with the extension by which they confirm what they got.
 pub(crate) fn confirming(options: &Options) -> io::Result<()> {
-    clients(options, "confirming clients", &comets(true)?)
+    beside_cometd(options, "confirming clients", true)
 }
 
 /// Clients without it, as CometD's are by default.
 pub(crate) fn plain(options: &Options) -> io::Result<()> {
-    clients(options, "plain clients", &comets(false)?)
+    beside_cometd(options, "plain clients", false)
+}
+
+fn beside_cometd(options: &Options, what: &str, confirms: bool) -> io::Result<()> {
+    let measured = clients(options, what, &comets(confirms)?)?;
+    if options.targets {
+        measured.check(POLL_BYTES)?;
+        measured.check_beside_cometd()?;
+    }
+    Ok(())
 }
 
 /// Both kinds by WebSocket.
@@ -60,7 +70,10 @@ pub(crate) fn sockets(options: &Options) -> io::Result<()> {
     for (confirms, what) in [(true, "confirming sockets"), (false, "plain sockets")] {
         let side = Side::halley()?.by(Transport::BayeuxSocket { confirms });
         is_ready(&side)?;
-        clients(options, what, &[side])?;
+        let measured = clients(options, what, &[side])?;
+        if options.targets {
+            measured.check(SOCKET_BYTES)?;
+        }
     }
     Ok(())
 }
@@ -89,7 +102,7 @@ fn comets(confirms: bool) -> io::Result<Vec<Side>> {
 }
 
 /// What a reader costs, and a delivery to it.
-fn clients(options: &Options, clients: &str, sides: &[Side]) -> io::Result<()> {
+fn clients(options: &Options, clients: &str, sides: &[Side]) -> io::Result<Measured> {
     let mut sittings = Vec::new();
     let mut bytes = Vec::new();
     for side in sides {
@@ -125,7 +138,8 @@ fn clients(options: &Options, clients: &str, sides: &[Side]) -> io::Result<()> {
     })?;
     let cost = figures(&turns, Turn::cost);
     table::row(&format!("CPU a delivery, {what}"), " µs", &cost);
-    table::row("… deliveries/s", "", &figures(&turns, Turn::rate));
+    let rate = figures(&turns, Turn::rate);
+    table::row("… deliveries/s", "", &rate);
     let turns = take_turns(options.few(), sides.len(), |side| {
         sittings[side].turn(|_, crowd| crowd.open(1.0, options.time * 8))
     })?;
@@ -134,5 +148,10 @@ fn clients(options: &Options, clients: &str, sides: &[Side]) -> io::Result<()> {
     table::row(&paced, " %", &share);
     let median = |turn: &Turn| turn.crowds[0].1.delays.percentile(0.5).as_secs_f64() * 1e3;
     table::row("… delivery, p50", " ms", &figures(&turns, median));
-    Ok(())
+    Ok(Measured {
+        bytes,
+        cost,
+        rate,
+        share,
+    })
 }
