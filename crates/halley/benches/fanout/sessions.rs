@@ -101,45 +101,50 @@ fn comets(confirms: bool) -> io::Result<Vec<Side>> {
     Ok(sides)
 }
 
+/// So many readers of a channel of this name, who have had an event; and the server's memory with them.
+fn gather(side: &Side, name: &'static str, readers: u32) -> io::Result<(Sitting, u64)> {
+    let shape = Shape {
+        name,
+        channels: 1,
+        readers,
+        lanes: 1,
+    };
+    let mut crowd = Crowd::gather(side, shape)?;
+    crowd.closed(1, Duration::ZERO)?;
+    let sitting = Sitting {
+        servers: vec![side.process],
+        crowds: vec![crowd],
+    };
+    Ok((sitting, side.process.settled_memory()?.proportional))
+}
+
 /// What a reader costs, and a delivery to it.
 fn clients(options: &Options, clients: &str, sides: &[Side]) -> io::Result<Measured> {
-    let mut sittings = Vec::new();
-    let mut bytes = Vec::new();
+    let (mut sittings, mut more, mut bytes) = (Vec::new(), Vec::new(), Vec::new());
     for side in sides {
-        let gather = |name, readers| {
-            let shape = Shape {
-                name,
-                channels: 1,
-                readers,
-                lanes: 1,
-            };
-            let mut crowd = Crowd::gather(side, shape)?;
-            crowd.closed(1, Duration::ZERO)?;
-            Ok::<_, io::Error>((crowd, side.process.settled_memory()?.proportional))
-        };
-        let (crowd, before) = gather("many", USERS)?;
-        let (_more, after) = gather("more", options.readers)?;
+        let (users, before) = gather(side, "many", USERS)?;
+        let (others, after) = gather(side, "more", options.readers)?;
         bytes.push(vec![
             after.saturating_sub(before) as f64 / f64::from(options.readers),
         ]);
-        sittings.push(Sitting {
-            servers: vec![side.process],
-            crowds: vec![crowd],
-        });
+        sittings.push(users);
+        more.push(others);
     }
+    let others = thousands(options.readers);
+    table::row(&format!("memory each, {others} more"), " B", &bytes);
+    let turns = take_turns(options.pairs, sides.len(), |side| {
+        more[side].turn(|_, crowd| crowd.closed(1, options.time))
+    })?;
+    let rate = figures(&turns, Turn::rate);
+    table::row(&format!("deliveries/s, {others} {clients}"), "", &rate);
+    drop(more);
     let what = format!("{} {clients}", thousands(USERS));
-    table::row(
-        &format!("memory each, {} more", thousands(options.readers)),
-        " B",
-        &bytes,
-    );
     let turns = take_turns(options.pairs, sides.len(), |side| {
         sittings[side].turn(|_, crowd| crowd.closed(1, options.time))
     })?;
     let cost = figures(&turns, Turn::cost);
     table::row(&format!("CPU a delivery, {what}"), " µs", &cost);
-    let rate = figures(&turns, Turn::rate);
-    table::row("… deliveries/s", "", &rate);
+    table::row("… deliveries/s", "", &figures(&turns, Turn::rate));
     let turns = take_turns(options.few(), sides.len(), |side| {
         sittings[side].turn(|_, crowd| crowd.open(1.0, options.time * 8))
     })?;

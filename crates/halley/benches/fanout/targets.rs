@@ -12,7 +12,7 @@ pub(crate) const SOCKET_BYTES: f64 = 2_048.0;
 const SHARE_BELOW: f64 = 2.0;
 /// Of CometD's processor time a delivery.
 const COST_OF_COMETD: f64 = 1.0 / 3.0;
-/// Times CometD's deliveries a second.
+/// Times CometD's deliveries a second, to 10,000 readers.
 const RATE_OF_COMETD: f64 = 4.0;
 
 /// The figures of one kind of clients: each by server, Halley first, and by round.
