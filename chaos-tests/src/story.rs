@@ -3,6 +3,7 @@
 //! Invariant: faults end before anything is judged; whatever comes between, [`end`] gives the history.
 
 mod ends;
+mod state;
 pub(crate) mod storm;
 
 use std::{
@@ -121,22 +122,33 @@ pub(crate) async fn settle(field: &Field, within: Duration) -> anyhow::Result<()
             .await
             .with_context(|| format!("{} after the last fault", node.name()))?;
     }
-    conclude(&field.load, within).await
+    if let Some(missing) = read_everything(&field.load, within).await? {
+        // What they hold is read by `salvage`.
+        state::note(field.world.nodes().map(Arc::as_ref)).await;
+        bail!(missing);
+    }
+    field.load.finals(within).await
 }
 
-/// Nothing strikes a whole cluster any more: every subscriber reads everything, every node says what it holds.
-///
-/// # Errors
-/// Whom nothing reached, or who did not answer.
-pub(crate) async fn conclude(load: &Load, within: Duration) -> anyhow::Result<()> {
+/// Nothing strikes a whole cluster any more, and every subscriber reads everything; what is missing of that.
+async fn read_everything(load: &Load, within: Duration) -> anyhow::Result<Option<String>> {
     load.stop_publishing().await;
     load.recorder().healed();
     let healed = Instant::now();
     let settled = load.settle(within).await?;
     println!("  clients: {}", load.figures());
     println!("  settled in {:.1?}: {settled}", healed.elapsed());
+    Ok(settled.missing())
+}
+
+/// The same, and every node says what it holds.
+///
+/// # Errors
+/// Whom nothing reached, or who did not answer.
+async fn conclude(load: &Load, within: Duration) -> anyhow::Result<()> {
+    let missing = read_everything(load, within).await?;
     load.finals(within).await?;
-    settled.missing().map_or(Ok(()), |missing| bail!(missing))
+    missing.map_or(Ok(()), |missing| bail!(missing))
 }
 
 /// [`conclude`], whatever comes of it, and the end of all clients: what they saw, and what was wrong beside that.
