@@ -5,6 +5,7 @@ mod cluster;
 mod crowded;
 mod follow;
 mod held_back;
+mod hooks;
 mod identity;
 mod listener;
 mod packets;

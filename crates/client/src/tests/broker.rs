@@ -47,6 +47,8 @@ struct State {
     is_crowded: bool,
     /// Kept back, with its producer.
     held: Vec<(String, v1::PublishRequest)>,
+    /// Each stream of publishes has a clone.
+    streams: Arc<()>,
 }
 
 /// The broker; clones are one.
@@ -132,6 +134,11 @@ impl Broker {
     /// Has no room for keys from now on.
     pub(super) fn crowd(&self) {
         self.state().is_crowded = true;
+    }
+
+    /// How many streams of publishes are open.
+    pub(super) fn streams(&self) -> usize {
+        Arc::strong_count(&self.state().streams) - 1
     }
 
     /// How many numbered publishes are kept back.
@@ -328,6 +335,10 @@ impl broker_server::Broker for Broker {
                 outcome: Some(outcome),
             };
             Some((Ok(answer), Some((broker, requests, Some(producer), broken))))
+        });
+        let open = Arc::clone(&self.state().streams);
+        let answers = answers.inspect(move |_| {
+            let _for_as_long_as_it_lasts = &open;
         });
         Ok(Response::new(answers.boxed()))
     }

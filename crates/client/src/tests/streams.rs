@@ -260,3 +260,20 @@ async fn nothing_is_sent_again_once_the_cluster_may_have_forgotten_it() {
     assert_eq!(told.code(), "unknown_outcome");
     assert!(waited < Duration::from_secs(3_600), "{waited:?}");
 }
+
+#[tokio::test]
+async fn an_idle_link_is_given_up_and_the_next_publish_opens_another() {
+    let (broker, address) = Broker::start(&[]).await;
+    let clock = HeldClock::new();
+    let stream = client_at(&clock, &[address]).publish_stream();
+    assert_eq!(code(send(&stream, "0").await).await, "ok");
+    assert_eq!(broker.streams(), 1);
+    until("the link to end", || {
+        clock.advance(Duration::from_secs(600));
+        broker.streams() == 0
+    })
+    .await;
+    assert!(clock.monotonic() >= Duration::from_secs(3_600));
+    assert_eq!(code(send(&stream, "1").await).await, "ok");
+    assert_eq!(broker.log(), ["0", "1"]);
+}

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures_util::SinkExt as _;
+use futures_util::{SinkExt as _, StreamExt as _};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio_tungstenite::tungstenite::Message;
@@ -114,6 +114,39 @@ async fn what_was_published_before_a_client_goes_is_stored() {
         assert!(all.is_ok(), "{target} lost some");
         assert_eq!(stored(&node).await, [1, 2, 3], "{target}");
     }
+}
+
+#[tokio::test]
+async fn who_is_sent_away_and_reads_nothing_has_its_publishes_stored() {
+    let (leads, is_led) = watch::channel(true);
+    let node = Node::led(LONG, is_led).await;
+    let mut line = node.connect_narrowly().await;
+    let request = format!("GET /bayeux HTTP/1.1\r\nhost: a\r\n{HANDSHAKE}\r\n");
+    line.send(request.as_bytes()).await;
+    assert_eq!(line.head().await.status, 101);
+    let mut socket = Socket::from(line).await;
+    let client = session(&mut socket).await;
+    leads.send_replace(false);
+    // Its number is given back, and there is no room for that.
+    let large = json!([{"id": "x".repeat(900_000), "channel": "/meta/other"}]);
+    for message in [
+        publish(&client, 1),
+        large,
+        publish(&client, 2),
+        publish(&client, 3),
+    ] {
+        socket.ask(message).await;
+    }
+    // The answer to the one shows that the other is read.
+    let (ping, binary) = (Message::Ping("?".into()), Message::Binary("?".into()));
+    socket.0.feed(ping).await.expect("it is open");
+    socket.0.send(binary).await.expect("it is open");
+    let pong = socket.0.next().await.expect("it is open");
+    assert_eq!(pong.expect("a frame"), Message::Pong("?".into()));
+    leads.send_replace(true);
+    let all = async { while stored(&node).await.len() < 3 {} };
+    let all = tokio::time::timeout(PATIENCE, all).await;
+    assert!(all.is_ok(), "only {:?}", stored(&node).await);
 }
 
 #[tokio::test]
