@@ -1,6 +1,6 @@
 //! What takes longer than CI allows: `cargo xtask long`.
 //!
-//! Invariant: every part but the containers and the cost of sessions is one that CI runs too, with a larger number; each number is named and printed,
+//! Invariant: every part but the containers is one that CI runs too, with a larger number; each number is named and printed,
 //! and can be given by the environment. (Of fuzzing CI replays the inputs that are kept.)
 
 mod million;
@@ -45,7 +45,7 @@ const CLIENTS: &[Count] = &[(
     "seconds for which a stream behind nginx and HAProxy is idle before it must deliver",
 )];
 
-/// All of it, or one part; the million is not among all.
+/// All of it, or one part that is not among all.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
@@ -65,7 +65,7 @@ pub(crate) fn run_part(arguments: &Arguments) -> anyhow::Result<()> {
     match &arguments.part {
         None => all(),
         Some(Part::Million(arguments)) => million::run_all(arguments),
-        Some(Part::Sessions) => sessions(),
+        Some(Part::Sessions) => bench::run(&bench::Arguments::sessions()),
     }
 }
 
@@ -92,8 +92,6 @@ fn all() -> anyhow::Result<()> {
     for arguments in chaos::Arguments::long() {
         note("chaos", chaos::strike(&arguments));
     }
-    println!("== what CometD's clients cost");
-    note("sessions", sessions().map(|()| Vec::new()));
     println!("== the image, and a cluster of its containers");
     note("containers", image::run_all(&image::Arguments::default()));
     println!("== every planted bug looked for");
@@ -103,10 +101,6 @@ fn all() -> anyhow::Result<()> {
         bail!("failed: {}", failed.join(", "));
     }
     Ok(())
-}
-
-fn sessions() -> anyhow::Result<()> {
-    bench::run(&bench::Arguments::sessions())
 }
 
 fn histories() -> anyhow::Result<Vec<String>> {

@@ -11,7 +11,7 @@ use crate::{
     sides::Side,
     sitting::{Sitting, Turn, figures},
     table::{self, thousands},
-    targets::{Measured, POLL_BYTES, SOCKET_BYTES},
+    targets::{Measured, judge},
 };
 
 /// Users of the experiment of 2007, who get a message a second.
@@ -57,25 +57,31 @@ pub(crate) fn plain(options: &Options) -> io::Result<()> {
 
 fn beside_cometd(options: &Options, what: &str, confirms: bool) -> io::Result<()> {
     let measured = clients(options, what, &comets(confirms)?)?;
-    if options.targets {
-        measured.check(POLL_BYTES)?;
-        measured.check_beside_cometd()?;
-    }
-    Ok(())
+    let edge_bytes = at_an_edge(options, Transport::Bayeux { confirms })?;
+    judge(options, &measured.missed_by_polls(edge_bytes))
+}
+
+/// What a reader takes in the memory of an edge, which has no record of its session.
+fn at_an_edge(options: &Options, transport: Transport) -> io::Result<f64> {
+    let edge = Side::cluster(1)?.remove(1).by(transport);
+    is_ready(&edge)?;
+    let (_users, before) = gather(&edge, "many", USERS)?;
+    let (_others, after) = gather(&edge, "more", options.readers)?;
+    let bytes = after.saturating_sub(before) as f64 / f64::from(options.readers);
+    table::row("memory each, at an edge", " B", &[vec![bytes]]);
+    Ok(bytes)
 }
 
 /// Both kinds by WebSocket.
 pub(crate) fn sockets(options: &Options) -> io::Result<()> {
     table::heading(&["Halley"]);
+    let mut missed = Vec::new();
     for (confirms, what) in [(true, "confirming sockets"), (false, "plain sockets")] {
         let side = Side::halley()?.by(Transport::BayeuxSocket { confirms });
         is_ready(&side)?;
-        let measured = clients(options, what, &[side])?;
-        if options.targets {
-            measured.check(SOCKET_BYTES)?;
-        }
+        missed.extend(clients(options, what, &[side])?.missed());
     }
-    Ok(())
+    judge(options, &missed)
 }
 
 /// Halley and CometD's own server, which is warm.

@@ -4,10 +4,12 @@ use std::io;
 
 use halley_load::Spread;
 
-/// Bytes of a session whose long poll waits.
-pub(crate) const POLL_BYTES: f64 = 1_536.0;
-/// Bytes of one with a WebSocket.
-pub(crate) const SOCKET_BYTES: f64 = 2_048.0;
+use crate::options::Options;
+
+/// Bytes of a session at a replica: its record, and its connection with the request that waits.
+const SESSION_BYTES: f64 = 2_048.0;
+/// Bytes of a long poll that waits, without that record: what an edge takes for it.
+const POLL_BYTES: f64 = 1_536.0;
 /// Of one core in percent, for 1,000 users with a message a second.
 const SHARE_BELOW: f64 = 2.0;
 /// Of CometD's processor time a delivery.
@@ -24,38 +26,50 @@ pub(crate) struct Measured {
 }
 
 impl Measured {
-    /// Fails unless Halley's own figures are within their targets, with `bytes_max` for a session.
-    pub(crate) fn check(&self, bytes_max: f64) -> io::Result<()> {
+    /// Which of Halley's own figures miss their targets.
+    pub(crate) fn missed(&self) -> Vec<String> {
         let ours = |sides: &[Vec<f64>]| Spread::of(sides[0].iter().copied()).median;
         let (bytes, share) = (ours(&self.bytes), ours(&self.share));
-        holds(
-            bytes <= bytes_max,
-            format!("{bytes:.0} B a session; at most {bytes_max}"),
-        )?;
-        holds(
-            share < SHARE_BELOW,
-            format!("{share:.2} % of a core; below {SHARE_BELOW}"),
-        )
+        let mut missed = Vec::new();
+        if bytes > SESSION_BYTES {
+            missed.push(format!("{bytes:.0} B a session, above {SESSION_BYTES}"));
+        }
+        if share >= SHARE_BELOW {
+            missed.push(format!("{share:.2} % of a core, not below {SHARE_BELOW}"));
+        }
+        missed
     }
 
-    /// The same of those beside CometD's, which is the second server.
-    pub(crate) fn check_beside_cometd(&self) -> io::Result<()> {
-        holds(self.cost.len() > 1, "CometD is not installed".to_owned())?;
+    /// The same of long polls, which take `edge_bytes` at an edge; CometD is the second server.
+    pub(crate) fn missed_by_polls(&self, edge_bytes: f64) -> Vec<String> {
+        let mut missed = self.missed();
+        if edge_bytes > POLL_BYTES {
+            missed.push(format!("{edge_bytes:.0} B a poll, above {POLL_BYTES}"));
+        }
+        if self.cost.len() < 2 {
+            missed.push("nothing was compared with CometD".to_owned());
+            return missed;
+        }
         let ratio = |sides: &[Vec<f64>]| Spread::of_ratios(&sides[0], &sides[1]).median;
         let (cost, rate) = (ratio(&self.cost), ratio(&self.rate));
-        holds(
-            cost <= COST_OF_COMETD,
-            format!("{cost:.2} of CometD's time a delivery; at most {COST_OF_COMETD:.2}"),
-        )?;
-        holds(
-            rate >= RATE_OF_COMETD,
-            format!("{rate:.2} times CometD's deliveries; at least {RATE_OF_COMETD}"),
-        )
+        if cost > COST_OF_COMETD {
+            missed.push(format!(
+                "{cost:.2} of CometD's time, above {COST_OF_COMETD:.2}"
+            ));
+        }
+        if rate < RATE_OF_COMETD {
+            missed.push(format!(
+                "{rate:.2} times CometD's deliveries, below {RATE_OF_COMETD}"
+            ));
+        }
+        missed
     }
 }
 
-fn holds(is_so: bool, otherwise: String) -> io::Result<()> {
-    is_so
-        .then_some(())
-        .ok_or_else(|| io::Error::other(otherwise))
+/// Fails with all that was `missed`, where targets count.
+pub(crate) fn judge(options: &Options, missed: &[String]) -> io::Result<()> {
+    match options.targets && !missed.is_empty() {
+        true => Err(io::Error::other(missed.join("; "))),
+        false => Ok(()),
+    }
 }
