@@ -20,10 +20,10 @@ use futures_util::{FutureExt as _, StreamExt};
 use halley_auth::{Ended, Who};
 use halley_env::BoxFuture;
 use halley_hub::{SubscribeRequest, Subscription};
-use halley_wire::limits::SOCKET_QUIET_MAX;
 use halley_wire::{
     closing::Closing,
     cursor::format,
+    limits::SOCKET_QUIET_MAX,
     socket::{self, Asked, Id, Question},
 };
 use tokio::io::{AsyncRead, AsyncWrite};

@@ -5,8 +5,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use halley_wire::limits::SOCKET_QUIET_MAX;
-use halley_wire::socket::{self, Asked, Id, Question, Refused};
+use halley_wire::{
+    limits::SOCKET_QUIET_MAX,
+    socket::{self, Asked, Id, Question, Refused},
+};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_tungstenite::tungstenite::{Message, protocol::frame::coding::CloseCode};
 
@@ -80,15 +82,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
                 if self.publishing.is_idle() {
                     return;
                 }
-                let result = self.publishing.next().await;
-                let (result, patience) = (
-                    Some(messages::text(result)),
-                    (&*front, SOCKET_LAST_WRITE_TIME),
-                );
-                hears = hears
-                    && messages::send(&mut self.stream, result, patience)
-                        .await
-                        .is_ok();
+                let result = Some(messages::text(self.publishing.next().await));
+                let patience = (&*front, SOCKET_LAST_WRITE_TIME);
+                let told = messages::send(&mut self.stream, result, patience);
+                hears = hears && told.await.is_ok();
             }
         };
         tokio::select! {

@@ -16,8 +16,10 @@ use halley_auth::Who;
 use halley_hub::{Delivery, Found, Leaver, Numbered, Subscription, Written};
 use halley_log::quotas::Counted;
 use halley_net::Line;
-use halley_wire::limits::SOCKET_QUIET_MAX;
-use halley_wire::socket::{self, Id};
+use halley_wire::{
+    limits::SOCKET_QUIET_MAX,
+    socket::{self, Id},
+};
 use tokio::net::TcpStream;
 
 use super::{Socket, alone::Alone, frames, opening::Leased, readings::told};
