@@ -80,7 +80,7 @@ pub(crate) const SOCKET_WAITING_MAX: usize = 1_024;
 pub(crate) const SOCKET_WAITING_BYTES: usize = 1024 * 1024;
 /// With more nothing is read, for so long at most: then it is, and refused.
 pub(crate) const SOCKET_FULL_TIME: Duration = Duration::from_secs(5);
-/// How long the client of a WebSocket that ends may take over an answer: what it has published is not to wait for it.
+/// How long the client of a WebSocket that ends, or whose node does, may take over an answer: what it has published is not to wait for it.
 pub(crate) const SOCKET_LAST_WRITE_TIME: Duration = Duration::from_secs(1);
 /// Bytes that are read of a WebSocket at a time.
 pub(crate) const SOCKET_BUFFER_BYTES: usize = 4 * 1024;
@@ -130,10 +130,10 @@ pub(crate) const SESSIONS_FEW_TIME: Duration = Duration::from_secs(30);
 pub(crate) const STUCK_TIME: Duration = Duration::from_secs(1);
 /// Requests for which a session's connection stays by itself that left a cohort for asking otherwise, or for being slow.
 pub(crate) const ALONE_REQUESTS: u8 = 8;
-/// For how long a request that is ahead of such a cohort waits to join it: a node hears within 50 ms how far the log is.
-pub(crate) const AHEAD_TIME: Duration = Duration::from_millis(200);
-/// How often that is looked at meanwhile.
+/// How often a request that is ahead of such a cohort is looked at: a node hears within 50 ms how far the log is.
 pub(crate) const AHEAD_LOOK: Duration = Duration::from_millis(10);
+/// After so many looks it goes on by itself.
+pub(crate) const AHEAD_LOOKS: u8 = 20;
 /// Connections that join or leave such a cohort before others have their turn.
 pub(crate) const MOVED_AT: usize = 32;
 /// Bytes of a request that such a cohort reads: a browser's with its cookies, and a token.

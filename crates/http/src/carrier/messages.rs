@@ -17,7 +17,11 @@ use tokio_tungstenite::{
 };
 
 use super::websocket::frames::Watched;
-use crate::{front::Front, limits::LINGER_TIME, meters};
+use crate::{
+    front::Front,
+    limits::{LINGER_TIME, SOCKET_LAST_WRITE_TIME},
+    meters,
+};
 
 /// What a WebSocket travels by: a connection, or a stream of HTTP/2.
 pub(crate) trait Duplex: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -67,7 +71,7 @@ pub(crate) fn text(json: Vec<u8>) -> Message {
     Message::Text(Utf8Bytes::try_from(Bytes::from(json)).expect("JSON is UTF-8"))
 }
 
-/// Writes what was begun, and a `message`, if the client takes it within `patience`.
+/// Writes what was begun, and a `message`, if the client takes it within `patience`; once the node goes down, soon.
 pub(crate) async fn send<S: Duplex>(
     messages: &mut Messages<S>,
     message: Option<Message>,
@@ -79,10 +83,16 @@ pub(crate) async fn send<S: Duplex>(
             None => messages.flush().await,
         }
     };
+    let clock = &front.env().clock;
+    let goes_down = async {
+        front.drain().begins().await;
+        clock.sleep(SOCKET_LAST_WRITE_TIME).await;
+    };
     tokio::select! {
         biased;
         sent = sending => sent.map_err(|_| Closing::Gone),
-        () = front.env().clock.sleep(patience) => Err(Closing::Slow),
+        () = clock.sleep(patience) => Err(Closing::Slow),
+        () = goes_down => Err(Closing::Slow),
     }
 }
 

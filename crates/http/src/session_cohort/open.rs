@@ -16,7 +16,7 @@ use crate::{
     carrier::cohort::Ears,
     front::Front,
     limits::{
-        AHEAD_LOOK, AHEAD_TIME, GATHERED_FOR, GATHERED_FROM, LOOKED_AT, MOVED_AT, SESSIONS_FEW,
+        AHEAD_LOOK, AHEAD_LOOKS, GATHERED_FOR, GATHERED_FROM, LOOKED_AT, MOVED_AT, SESSIONS_FEW,
         SESSIONS_FEW_TIME, STUCK_TIME,
     },
 };
@@ -32,8 +32,8 @@ pub(super) struct Open {
     ears: Arc<Ears>,
     /// Has come, and was not looked at yet.
     comer: Option<Box<Comer>>,
-    /// Those that wait for it to come as far as they are, each with until when; and when they are looked at next.
-    ahead: Vec<(Duration, Box<Comer>)>,
+    /// Those that wait for it to come as far as they are, each with the looks that it has left; and when the next one is.
+    ahead: Vec<(u8, Box<Comer>)>,
     looks_ahead: Duration,
     /// Those of keys and revocations that its members' rights were held against.
     changes: u64,
@@ -168,14 +168,15 @@ impl Open {
         }
         let new = (0..comers.len()).map_while(|_| comers.try_recv().ok());
         let new = self.comer.take().into_iter().chain(new);
-        all.extend(new.map(|comer| (now + AHEAD_TIME, comer)));
-        for (count, (until, mut comer)) in (1..).zip(all) {
-            match self.cohort.fit(comer.connect.connecting()) {
-                Some(fit) => self.admit(*comer, fit),
-                None if now < until && self.cohort.is_behind(comer.connect.connecting()) => {
-                    self.ahead.push((until, comer));
-                }
-                None => comer.go_on(),
+        all.extend(new.map(|comer| (AHEAD_LOOKS, comer)));
+        for (count, (looks, mut comer)) in (1..).zip(all) {
+            let connecting = comer.connect.connecting();
+            if looks > 0 && self.cohort.is_behind(connecting) {
+                self.ahead.push((looks - 1, comer));
+            } else if let Some(fit) = self.cohort.fit(connecting) {
+                self.admit(*comer, fit);
+            } else {
+                comer.go_on();
             }
             if count % MOVED_AT == 0 {
                 tokio::task::yield_now().await;

@@ -118,6 +118,16 @@ async fn what_was_published_before_a_client_goes_is_stored() {
 
 #[tokio::test]
 async fn who_is_sent_away_and_reads_nothing_has_its_publishes_stored() {
+    reads_nothing(false).await;
+}
+
+#[tokio::test]
+async fn who_reads_nothing_has_its_publishes_stored_when_its_node_goes() {
+    reads_nothing(true).await;
+}
+
+/// Its socket ends because its node `goes`, or because of a message.
+async fn reads_nothing(goes: bool) {
     let (leads, is_led) = watch::channel(true);
     let node = Node::led(LONG, is_led).await;
     let mut line = node.connect_narrowly().await;
@@ -137,16 +147,26 @@ async fn who_is_sent_away_and_reads_nothing_has_its_publishes_stored() {
     ] {
         socket.ask(message).await;
     }
-    // The answer to the one shows that the other is read.
-    let (ping, binary) = (Message::Ping("?".into()), Message::Binary("?".into()));
+    // Its answer shows that all is read.
+    let ping = Message::Ping("?".into());
     socket.0.feed(ping).await.expect("it is open");
-    socket.0.send(binary).await.expect("it is open");
+    if !goes {
+        let binary = Message::Binary("?".into());
+        socket.0.feed(binary).await.expect("it is open");
+    }
+    socket.0.flush().await.expect("it is open");
     let pong = socket.0.next().await.expect("it is open");
     assert_eq!(pong.expect("a frame"), Message::Pong("?".into()));
     leads.send_replace(true);
-    let all = async { while stored(&node).await.len() < 3 {} };
+    let beside = node.beside();
+    if goes {
+        // It waits for its client by then.
+        while stored(&beside).await.is_empty() {}
+        tokio::spawn(node.server.drain(PATIENCE * 2));
+    }
+    let all = async { while stored(&beside).await.len() < 3 {} };
     let all = tokio::time::timeout(PATIENCE, all).await;
-    assert!(all.is_ok(), "only {:?}", stored(&node).await);
+    assert!(all.is_ok(), "only {:?}", stored(&beside).await);
 }
 
 #[tokio::test]
