@@ -2,7 +2,9 @@
 
 use std::{io, time::Duration};
 
-use halley_load::{Audience, Channel, Lane, Process, Published, Readers, Report, closed, open};
+use halley_load::{
+    Audience, Channel, Lane, Moment, Process, Published, Readers, Report, closed, open,
+};
 
 use crate::sides::Side;
 
@@ -87,8 +89,10 @@ impl Crowd {
         })
     }
 
-    /// Publishes `per_second` for `time`, and waits until everybody has everything.
+    /// Publishes `per_second` for `time`, and waits until everybody has everything and that time is over: the last message has
+    /// its part of it like every other.
     pub(crate) fn open(&mut self, per_second: f64, time: Duration) -> io::Result<Published> {
+        let end = Moment::now().after(time);
         let published = open(&mut self.lanes, per_second, time)?;
         for (lane, audiences) in self.lanes.iter().zip(&self.audiences) {
             for (channel, audience) in lane.channels().iter().zip(audiences) {
@@ -97,6 +101,7 @@ impl Crowd {
                 }
             }
         }
+        end.wait()?;
         Ok(published)
     }
 
