@@ -74,6 +74,7 @@ where
     cases::takes_many_at_once(&make(Wanted::Plain).await).await;
     cases::refuses_unreadable_commands(&make(Wanted::Plain).await).await;
     cases::reads_wait_for_their_revision(&make(Wanted::Plain).await).await;
+    cases::tells_that_it_has_moved(&make(Wanted::Plain).await).await;
     cases::barrier_covers_what_was_acknowledged(&make(Wanted::Plain).await).await;
     cases::lists_channels(&make(Wanted::Plain).await).await;
     changing::windows_then_changes(&make(Wanted::Plain).await).await;

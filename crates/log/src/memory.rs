@@ -173,6 +173,14 @@ impl ShardLog for MemoryLog {
         })
     }
 
+    fn moved(&self, shard: ShardId, revision: Revision) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if let Ok(source) = self.source(shard) {
+                source.moved(revision).await;
+            }
+        })
+    }
+
     fn barrier(
         &self,
         shard: ShardId,

@@ -122,6 +122,12 @@ pub trait ShardLog: Debug + Send + Sync + 'static {
         deadline: Duration,
     ) -> BoxFuture<'_, Result<ReadAnswer, LogError>>;
 
+    /// Completes once [`ShardLog::read`] may find the shard at another revision than this one; at once where only asking tells. Cancel-safe.
+    fn moved(&self, shard: ShardId, revision: Revision) -> BoxFuture<'_, ()> {
+        let _ = (shard, revision);
+        Box::pin(std::future::ready(()))
+    }
+
     /// The leader's committed revision, asked for after this call began (ReadIndex).
     ///
     /// # Errors

@@ -193,6 +193,14 @@ impl ShardLog for Replica {
         })
     }
 
+    fn moved(&self, shard: ShardId, revision: Revision) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if let Some(shard) = self.node.shard(shard) {
+                shard.source.moved(revision).await;
+            }
+        })
+    }
+
     fn barrier(
         &self,
         shard: ShardId,

@@ -8,7 +8,7 @@ pub(crate) const CHANGE_TIME: Duration = Duration::from_secs(8);
 pub(crate) const READ_TIME: Duration = Duration::from_secs(2);
 /// For how long whoever subscribes waits for a shard's next leader, and one question more: CometD's clients wait for 10 s.
 pub(crate) const LEADER_TIME: Duration = Duration::from_secs(4);
-/// How often it is looked for changes of the sessions that somebody waits for.
+/// How often at most it is looked for changes of the sessions that somebody waits for.
 pub(crate) const WATCH_EVERY: Duration = Duration::from_millis(100);
 /// A copy of the log that is behind for so many looks in a row has another history.
 pub(crate) const BEHIND_MAX: u32 = 100;

@@ -33,7 +33,7 @@ use crate::{
 #[derive(Debug, Default)]
 pub(crate) struct Seats {
     state: Mutex<State>,
-    /// Somebody sits again.
+    /// Somebody sits again, or was answered.
     come: Notify,
     /// Held while it is asked how far changes are told.
     asking: sync::Mutex<()>,
@@ -329,8 +329,20 @@ impl Seats {
                     }
                 }
             }
+            self.rest(shard, log.as_ref()).await;
             // All shards at once: nobody wakes for each of them.
             env.clock.next(WATCH_EVERY).await;
+        }
+    }
+
+    /// Waits for as long as there can be nothing to tell, and nobody to note as gone.
+    async fn rest(&self, shard: ShardId, log: &dyn ShardLog) {
+        while self.state().answered.is_empty() {
+            tokio::select! {
+                biased;
+                () = log.moved(shard, self.told()) => return,
+                () = self.come.notified() => {}
+            }
         }
     }
 

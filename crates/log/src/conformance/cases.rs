@@ -193,6 +193,19 @@ pub(super) async fn reads_wait_for_their_revision(subject: &Subject) {
     }
 }
 
+/// Whoever waits for the shard to move is told, whether it does so afterwards or has before.
+pub(super) async fn tells_that_it_has_moved(subject: &Subject) {
+    let channel = name("/moving");
+    let shard = subject.shard_of(&channel).await;
+    let first = subject.publish(&channel, &["first"]).await[0].revision;
+    subject
+        .history(&channel, HistoryStart::After(Revision::ZERO), first)
+        .await;
+    let moved = || subject.within("a move", subject.log.moved(shard, first));
+    tokio::join!(biased; moved(), subject.publish(&channel, &["second"]));
+    moved().await;
+}
+
 /// A barrier is at or above everything acknowledged before it was asked for.
 pub(super) async fn barrier_covers_what_was_acknowledged(subject: &Subject) {
     let channel = name("/barrier");

@@ -134,22 +134,33 @@ impl Source {
         if let Some(reached) = is_reached() {
             return reached;
         }
-        let reached = async {
-            loop {
-                let mut moved = pin!(self.moved.notified());
-                moved.as_mut().enable();
-                if let Some(reached) = is_reached() {
-                    return reached;
-                }
-                moved.await;
-            }
-        };
         tokio::select! {
             biased;
-            result = reached => result,
+            result = self.when(is_reached) => result,
             () = clock.sleep(deadline) => {
                 Err(LogError::Behind { wanted: revision, head: self.with(Feed::head) })
             }
+        }
+    }
+
+    /// Waits until the state is at another revision than this one, or is closed. Cancel-safe.
+    pub async fn moved(&self, revision: Revision) {
+        let has_moved = || {
+            let state = self.state();
+            (state.feed.head() != revision || state.closed).then_some(())
+        };
+        self.when(has_moved).await;
+    }
+
+    /// What `look` finds, as soon as it does; it looks whenever the feed has moved.
+    async fn when<T>(&self, look: impl Fn() -> Option<T>) -> T {
+        loop {
+            let mut moved = pin!(self.moved.notified());
+            moved.as_mut().enable();
+            if let Some(found) = look() {
+                return found;
+            }
+            moved.await;
         }
     }
 

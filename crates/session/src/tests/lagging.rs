@@ -2,7 +2,7 @@
 
 use std::sync::{
     Mutex,
-    atomic::{AtomicBool, Ordering},
+    atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
 use bytes::Bytes;
@@ -23,6 +23,8 @@ pub(super) struct Gate {
     read: Mutex<Option<ReadAnswer>>,
     /// How long reading takes, as on an edge.
     away: Duration,
+    /// How often it was asked which sessions have changed.
+    looks: AtomicUsize,
 }
 
 /// Two nodes, the first of which is so far `away` from the log, and hears of nothing while its gate is closed.
@@ -95,6 +97,9 @@ impl ShardLog for Lagging {
         at_least: Revision,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<ReadAnswer, LogError>> {
+        if matches!(query, ReadQuery::SessionsChanged(_)) {
+            self.1.looks.fetch_add(1, Ordering::Relaxed);
+        }
         if let Some(known) = &*self.1.read.lock().expect("a lock") {
             let known = match known {
                 ReadAnswer::Session { as_of, .. } if *as_of >= at_least => Ok(known.clone()),
@@ -108,6 +113,13 @@ impl ShardLog for Lagging {
             }
             self.0.read(shard, query, at_least, deadline).await
         })
+    }
+
+    fn moved(&self, shard: ShardId, revision: Revision) -> BoxFuture<'_, ()> {
+        match self.1.away.is_zero() {
+            true => self.0.moved(shard, revision),
+            false => Box::pin(async {}),
+        }
     }
 
     fn barrier(
@@ -263,4 +275,29 @@ async fn who_repeats_a_request_is_not_told_of_nothing_by_a_node_that_is_cut_off(
     gate.closed.store(false, Ordering::Release);
     gate.opened.notify_waiters();
     assert_eq!(told(1, 3).await.expect("an answer"), ["/a=3"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_with_a_copy_looks_for_changes_only_once_that_has_moved() {
+    for (away, looks) in [(0, 0..=0), (1, 99..=101)] {
+        let (nodes, gate) = nodes_behind(Duration::from_millis(away), Settings::default());
+        let name = nodes.open(true).await;
+        nodes.subscribe(1, &name, &["/a"]).await;
+        let waits = async {
+            let released = nodes.connect(0, asked(&name, 1, 0, LONG)).await;
+            released.expect("it is released");
+            tokio::time::Instant::now()
+        };
+        let ends = async {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            gate.looks.store(0, Ordering::Relaxed);
+            tokio::time::sleep(Duration::from_secs(10)).await;
+            let looked = gate.looks.load(Ordering::Relaxed);
+            assert!(looks.contains(&looked), "{looked} looks, {away} ms away");
+            nodes.each[1].end(&name).await.expect("it ends");
+            tokio::time::Instant::now()
+        };
+        let (released, ended) = tokio::join!(waits, ends);
+        assert!(released - ended < 2 * crate::limits::WATCH_EVERY);
+    }
 }
