@@ -18,8 +18,8 @@ use crate::{GroupId, record::directory};
 
 /// What sled keeps of its pages in memory.
 const CACHE_BYTES: u64 = 8 * 1024 * 1024;
-/// How long what is noted may wait to be written.
-const FLUSH_MS: u64 = 500;
+/// How long what is noted may wait to be written. Three threads wake for it, and sync, also where nothing waits.
+const FLUSH_MS: u64 = 10_000;
 /// The counter of how often it was opened.
 const STARTS: &str = "starts";
 /// First byte of the guard while the database is being opened.
