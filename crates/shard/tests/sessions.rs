@@ -336,3 +336,33 @@ fn sessions_end_in_shards_that_are_never_quiet_too() {
     place.apply(Command::Tick);
     assert!(place.shard.session(ONE).is_none() && place.shard.session(OTHER).is_some());
 }
+
+/// What a leader lets through must not end those who apply it.
+#[test]
+fn changes_are_checked_as_they_are_read() {
+    let given = Given {
+        request: "17".into(),
+        received: at_ms(9),
+        from: at(&[1]),
+        to: at(&[300]),
+    };
+    let after = at_ms(2);
+    let changes = vec![
+        (ONE, attach(&["/a", "/b/*"], &[4])),
+        (OTHER, SessionChange::Give { given, after }),
+        (ONE, SessionChange::End),
+    ];
+    let whole = codec::encode_sessions(&Place::new().stamp(), &changes);
+    assert_eq!(codec::check_command(&whole), Ok(()));
+    for at in 0..whole.len() {
+        let changed = [0, 2, 9, 0x80, 0xFF].map(|byte| {
+            let mut bytes = whole.to_vec();
+            bytes[at] = byte;
+            Bytes::from(bytes)
+        });
+        for bytes in changed.into_iter().chain([whole.slice(..at)]) {
+            let read = codec::decode_command(&bytes).map(drop);
+            assert_eq!(codec::check_command(&bytes), read, "{bytes:?}");
+        }
+    }
+}

@@ -68,6 +68,9 @@ pub fn encode_command(command: &Command) -> Bytes {
     })
 }
 
+/// One change of [`Command::Sessions`].
+type Change = (SessionId, SessionChange);
+
 /// Encodes [`Command::Sessions`] for whoever keeps its `changes`.
 #[must_use]
 pub fn encode_sessions(stamp: &Stamp, changes: &[(SessionId, SessionChange)]) -> Bytes {
@@ -119,12 +122,20 @@ pub fn decode_command(bytes: &Bytes) -> Result<Command, DecodeError> {
 pub fn check_command(bytes: &Bytes) -> Result<(), DecodeError> {
     match read_publish(bytes, drop)? {
         Some(_) => Ok(()),
-        None => decode_other(bytes).map(drop),
+        None => read_other(bytes, pass_changes).map(drop),
     }
 }
 
 /// Decodes a command that does not publish.
 pub(super) fn decode_other(bytes: &Bytes) -> Result<Command, DecodeError> {
+    read_other(bytes, take_changes)
+}
+
+/// The same, with the changes of sessions that `take_changes` keeps.
+fn read_other(
+    bytes: &Bytes,
+    take_changes: fn(&mut Bytes) -> Result<Vec<Change>, DecodeError>,
+) -> Result<Command, DecodeError> {
     Form::COMMAND.decode(bytes, |input| match take_byte(input, "command")? {
         2 => Ok(Command::Delete {
             stamp: take_stamp(input)?,
@@ -180,13 +191,27 @@ fn capacity(command: &Command) -> usize {
     }
 }
 
-fn take_changes(input: &mut Bytes) -> Result<Vec<(SessionId, SessionChange)>, DecodeError> {
-    let count = take_bounded(input, "changes of sessions", limits::SESSION_CHANGES_MAX)?;
+fn take_changes(input: &mut Bytes) -> Result<Vec<Change>, DecodeError> {
+    let count = count_changes(input)?;
     let mut changes = reserve(count, input);
     for _ in 0..count {
-        changes.push((SessionId::take(input)?, SessionChange::take(input)?));
+        changes.push(take_change(input)?);
     }
     Ok(changes)
+}
+
+/// Reads them and keeps none: each has the memory of the one before.
+fn pass_changes(input: &mut Bytes) -> Result<Vec<Change>, DecodeError> {
+    (0..count_changes(input)?).try_for_each(|_| take_change(input).map(drop))?;
+    Ok(Vec::new())
+}
+
+fn count_changes(input: &mut Bytes) -> Result<usize, DecodeError> {
+    take_bounded(input, "changes of sessions", limits::SESSION_CHANGES_MAX)
+}
+
+fn take_change(input: &mut Bytes) -> Result<Change, DecodeError> {
+    Ok((SessionId::take(input)?, SessionChange::take(input)?))
 }
 
 pub(super) fn put_stamp(stamp: &Stamp, out: &mut BytesMut) {

@@ -109,8 +109,10 @@ pub(super) fn take_text(
     what: &'static str,
     limit: usize,
 ) -> Result<String, DecodeError> {
-    let bytes = take_bytes(input, what, limit)?;
-    check_text(&bytes, what).map(str::to_owned)
+    let mut rest = &input[..];
+    let text = borrow_text(&mut rest, what, limit)?.to_owned();
+    input.advance(input.len() - rest.len());
+    Ok(text)
 }
 
 pub(super) fn check_text<'a>(bytes: &'a [u8], what: &'static str) -> Result<&'a str, DecodeError> {

@@ -34,9 +34,12 @@ impl Sessions {
             change,
             SessionChange::Attach { .. } | SessionChange::Identify { .. }
         );
+        let resizes = grows || matches!(change, SessionChange::Detach { .. } | SessionChange::End);
         let is_full = self.is_full();
         let mut added = None;
-        let session = match self.all.get_mut(id.hash64(), &id) {
+        let known = self.all.get_mut(id.hash64(), &id);
+        let is_known = known.is_some();
+        let session = match known {
             None if matches!(change, SessionChange::Touch | SessionChange::Settle { .. }) => {
                 return Ok(Effect::None);
             }
@@ -45,20 +48,19 @@ impl Sessions {
             Some(known) => Arc::make_mut(known),
             None => added.insert(Session::new(id)),
         };
-        let (bytes, turn) = (session.bytes(), session.touched.turn);
+        let (bytes, turn) = (resizes.then(|| session.bytes()), session.touched.turn);
         let effect = session.change(change, next)?;
         if effect == Effect::Another {
             session.revision = next;
         }
         session.touched = touched;
         self.turns = touched.turn;
-        let bytes_now = session.bytes();
+        if let Some(bytes) = bytes.filter(|_| is_known) {
+            self.bytes = self.bytes - bytes + session.bytes();
+        }
         match added {
             Some(added) => self.put(Arc::new(added)),
-            None => {
-                self.bytes = self.bytes - bytes + bytes_now;
-                self.by_turn.move_last(turn, touched.turn, || id);
-            }
+            None => self.by_turn.move_last(turn, touched.turn, || id),
         }
         Ok(effect)
     }
@@ -111,10 +113,10 @@ impl Session {
                 self.subscriptions.retain(stays);
             }
             SessionChange::Give { given, after } => {
-                if self.given.as_ref() == Some(&given) {
+                let last = self.given.as_ref().map(|given| given.received);
+                if last == Some(given.received) && self.given.as_ref() == Some(&given) {
                     return Ok(Effect::None);
                 }
-                let last = self.given.as_ref().map(|given| given.received);
                 if last.unwrap_or_default() != after {
                     return Err(SessionOutcome::Passed);
                 }
@@ -142,5 +144,55 @@ impl Session {
             true => Effect::Another,
             false => Effect::None,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ChannelName, Given, Received};
+
+    #[test]
+    fn what_sessions_take_is_counted_after_each_kind_of_change() {
+        let interests = |names: &[&str]| {
+            let names = names.iter().map(|name| ChannelName::parse(name).unwrap());
+            names.map(Interest::Channel).collect()
+        };
+        let (starts, received) = (vec![Revision::ZERO; 2], Received::default());
+        let given = Given {
+            request: "1".into(),
+            received,
+            from: starts.clone(),
+            to: starts.clone(),
+        };
+        let changes = [
+            SessionChange::Attach {
+                interests: interests(&["/a", "/bb", "/ccc"]),
+                starts,
+            },
+            SessionChange::Identify { who: vec![1; 100] },
+            SessionChange::Give {
+                given,
+                after: received,
+            },
+            SessionChange::Settle { received },
+            SessionChange::Hold,
+            SessionChange::Touch,
+            SessionChange::Identify { who: vec![1; 10] },
+            SessionChange::Detach {
+                interests: interests(&["/bb"]),
+            },
+            SessionChange::End,
+        ];
+        let mut sessions = Sessions::new();
+        // Each of them is the first of some session.
+        for (first, id) in (0..changes.len()).zip(0..) {
+            for change in changes[first..].iter().cloned() {
+                let changed = sessions.change(SessionId([id; 16]), change, Revision::new(1));
+                changed.unwrap();
+                let each = sessions.all.iter().map(|session| session.bytes());
+                assert_eq!(sessions.bytes, each.sum::<usize>());
+            }
+        }
     }
 }
