@@ -2,11 +2,6 @@
 //!
 //! Invariant: there is always one request under way, and what an answer brought is confirmed by the next one.
 
-use std::{
-    fmt::{self, Write as _},
-    io::Write as _,
-};
-
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -15,10 +10,8 @@ use super::{
     frames::Frames,
 };
 
-/// Room for a request for events.
-const MESSAGE_BYTES: usize = 192;
-/// Room that is kept for the next answer.
-const ANSWER_BYTES: usize = 1024;
+/// Room for a message.
+const MESSAGE_BYTES: usize = 256;
 
 /// One reader's session.
 #[derive(Debug)]
@@ -33,6 +26,7 @@ enum Way {
         /// Of each request, up to the value of its length.
         head: String,
         body: Body,
+        /// As far as it has come.
         answer: Vec<u8>,
     },
     Socket(Box<Frames>),
@@ -108,9 +102,9 @@ impl Bayeux {
                     Part::Head(_) => {}
                     Part::Bytes(part) => answer.extend_from_slice(part),
                     Part::End => {
-                        post(head, &session.answered(answer, found)?, say);
-                        answer.clear();
-                        answer.shrink_to(ANSWER_BYTES);
+                        // The next reader's answer has its memory, which the processor still has at hand.
+                        let answer = std::mem::take(answer);
+                        post(head, &session.answered(&answer, found)?, say);
                     }
                 }
                 Ok(())
@@ -135,7 +129,10 @@ impl Bayeux {
 }
 
 fn post(head: &str, body: &str, say: &mut Vec<u8>) {
-    write!(say, "{head}{}\r\n\r\n{body}", body.len()).expect("memory takes it");
+    let mut length = itoa::Buffer::new();
+    for part in [head, length.format(body.len()), "\r\n\r\n", body] {
+        say.extend_from_slice(part.as_bytes());
+    }
 }
 
 impl Session {
@@ -157,16 +154,18 @@ impl Session {
     fn handshake(&mut self) -> String {
         let Self { by, confirms, .. } = *self;
         self.sent += 1;
-        self.message(format_args!(
+        self.message(&[&format!(
             "\"channel\":\"/meta/handshake\",\"version\":\"1.0\",\"minimumVersion\":\"1.0\",\
             \"supportedConnectionTypes\":[\"{by}\"],\"ext\":{{\"ack\":{confirms}}}"
-        ))
+        )])
     }
 
-    /// The one that is sent next.
-    fn message(&self, members: fmt::Arguments<'_>) -> String {
+    /// The one that is sent next, of the parts of its other `members`.
+    fn message(&self, members: &[&str]) -> String {
         let mut message = String::with_capacity(MESSAGE_BYTES);
-        write!(message, "[{{\"id\":\"{}\",{members}}}]", self.sent).expect("memory takes it");
+        message.extend(["[{\"id\":\"", itoa::Buffer::new().format(self.sent), "\","]);
+        message.extend(members.iter().copied());
+        message.push_str("}]");
         message
     }
 
@@ -208,17 +207,19 @@ impl Session {
             ack,
             ..
         } = &*self;
-        Ok(match (last, self.confirms) {
-            ("/meta/handshake", _) => self.message(format_args!(
+        if last == "/meta/handshake" {
+            return Ok(self.message(&[&format!(
                 "\"channel\":\"/meta/subscribe\",\"clientId\":\"{client}\",\"subscription\":\"{channel}\""
-            )),
-            (_, true) => self.message(format_args!(
-                "\"channel\":\"/meta/connect\",\"clientId\":\"{client}\",\"connectionType\":\"{by}\",\"ext\":{{\"ack\":{ack}}}{advice}"
-            )),
-            (_, false) => self.message(format_args!(
-                "\"channel\":\"/meta/connect\",\"clientId\":\"{client}\",\"connectionType\":\"{by}\"{advice}"
-            )),
-        })
+            )]));
+        }
+        let mut number = itoa::Buffer::new();
+        let [ext, ack, end] = match self.confirms {
+            true => ["\",\"ext\":{\"ack\":", number.format(*ack), "}"],
+            false => ["\"", "", ""],
+        };
+        let connect = "\"channel\":\"/meta/connect\",\"clientId\":\"";
+        let way = "\",\"connectionType\":\"";
+        Ok(self.message(&[connect, client, way, by, ext, ack, end, advice]))
     }
 }
 

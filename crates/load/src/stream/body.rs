@@ -178,11 +178,19 @@ pub(crate) fn head_end(bytes: &[u8]) -> Option<usize> {
 
 /// The value of the field `name`, which is written in small letters.
 pub(crate) fn field<'a>(head: &'a str, name: &str) -> Option<&'a str> {
-    let value = memchr_iter(b'\n', head.as_bytes()).find_map(|end| {
-        let (field, rest) = head[end + 1..].split_at_checked(name.len())?;
-        rest.strip_prefix(':')
-            .filter(|_| field.eq_ignore_ascii_case(name))
-    })?;
+    lines(head).find_map(|line| value(line, name))
+}
+
+/// The head from the beginning of each field on.
+fn lines(head: &str) -> impl Iterator<Item = &str> {
+    memchr_iter(b'\n', head.as_bytes()).map(|end| &head[end + 1..])
+}
+
+/// The value of the field that `line` begins with, if that is `name`.
+fn value<'a>(line: &'a str, name: &str) -> Option<&'a str> {
+    let (field, rest) = line.split_at_checked(name.len())?;
+    let value = rest.strip_prefix(':');
+    let value = value.filter(|_| field.eq_ignore_ascii_case(name))?;
     Some(value.lines().next().unwrap_or_default().trim())
 }
 
@@ -191,9 +199,13 @@ fn is_good(head: &[u8]) -> bool {
 }
 
 fn opened(head: &str) -> State {
-    let chunked = field(head, "transfer-encoding")
-        .is_some_and(|encoding| encoding.eq_ignore_ascii_case("chunked"));
-    let length = field(head, "content-length").and_then(|length| length.parse().ok());
+    let (mut encoding, mut length) = (None, None);
+    for line in lines(head) {
+        encoding = encoding.or_else(|| value(line, "transfer-encoding"));
+        length = length.or_else(|| value(line, "content-length"));
+    }
+    let chunked = encoding.is_some_and(|encoding| encoding.eq_ignore_ascii_case("chunked"));
+    let length = length.and_then(|length| length.parse().ok());
     match (chunked, length) {
         (true, _) => SIZE,
         (false, Some(length)) => State::Length(length),
