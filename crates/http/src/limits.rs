@@ -138,6 +138,10 @@ pub(crate) const AHEAD_LOOKS: u8 = 20;
 pub(crate) const MOVED_AT: usize = 32;
 /// Bytes of a request that such a cohort reads: a browser's with its cookies, and a token.
 pub(crate) const REQUEST_BYTES: usize = 4 * 1024;
+/// It makes so many answers before it writes them: what runs between two calls of the kernel finds the processor's caches cold.
+pub(crate) const ANSWERS_TOGETHER: usize = 16;
+/// Bytes of such answers after which it makes no more, and of requests that it reads before it looks at them.
+pub(crate) const TOGETHER_BYTES: usize = 16 * 1024;
 /// While it expects so many requests, it reads them together.
 pub(crate) const GATHERED_FROM: usize = 16;
 /// For how long they gather then, unless an event comes.

@@ -16,7 +16,7 @@ use crate::{
     bare,
     carrier::websocket::frames,
     endpoint::bayeux::{usual_answer, write_events},
-    limits::SLICE_TIME,
+    limits::{ANSWERS_TOGETHER, SLICE_TIME, TOGETHER_BYTES},
 };
 
 /// What the answers of a batch are made of.
@@ -25,8 +25,10 @@ struct Parts {
     /// Where each of them begins.
     starts: Vec<usize>,
     answer: UsualAnswer,
-    /// Room for one answer.
+    /// Answers that are made and not written yet, one behind the other.
     whole: Vec<u8>,
+    /// Whose each is, and where it ends.
+    made: Vec<(usize, usize)>,
 }
 
 impl Open {
@@ -42,12 +44,13 @@ impl Open {
             starts,
             answer: usual_answer(&front, batch.number),
             whole: Vec::new(),
+            made: Vec::with_capacity(ANSWERS_TOGETHER),
         };
         let mut members = batch.members.iter().copied();
         while members.len() > 0 {
             let turn = front.cohorts().turn().await;
             let (now, date) = (clock.monotonic(), bare::date_line(clock.wall_ms()));
-            for (count, number) in (1..).zip(&mut members) {
+            for number in &mut members {
                 let is_unusual = |member: &mut Member| match batch.number {
                     Some(_) => member.is_unusual(now),
                     // The log has noted its batch: only the end of its right keeps it from that.
@@ -55,12 +58,16 @@ impl Open {
                 };
                 match self.cohort.with(number).is_none_or(is_unusual) {
                     true => self.cohort.release(number),
-                    false => self.write(&batch, number, (now, &date), &mut parts),
+                    false => self.make(&batch, number, &date, &mut parts),
                 }
-                if count % 4 == 0 && clock.monotonic() >= now + SLICE_TIME {
-                    break;
+                if parts.made.len() == ANSWERS_TOGETHER || parts.whole.len() >= TOGETHER_BYTES {
+                    self.write(&mut parts, now);
+                    if clock.monotonic() >= now + SLICE_TIME {
+                        break;
+                    }
                 }
             }
+            self.write(&mut parts, now);
             // The log's threads may share this processor, and a publisher waits for them.
             std::thread::yield_now();
             self.let_go().await;
@@ -70,13 +77,8 @@ impl Open {
         Ok(())
     }
 
-    fn write(
-        &mut self,
-        batch: &Batch,
-        number: usize,
-        (now, date): (Duration, &str),
-        parts: &mut Parts,
-    ) {
+    /// Makes the answer to a member.
+    fn make(&mut self, batch: &Batch, number: usize, date: &str, parts: &mut Parts) {
         let Some((asked, had, member)) = self.cohort.give(batch, number) else {
             return;
         };
@@ -84,15 +86,25 @@ impl Open {
         let events = start.map_or(&[][..], |start| &parts.events[*start..]);
         let list = parts.answer.list(events, &asked.request);
         let (front, whole) = (&self.front, &mut parts.whole);
-        whole.clear();
         match &member.way {
             Way::Polls(polls) => polls.manner().write(front, date, &list, whole),
             Way::Socket(_) => frames::text_of(&list, whole),
         }
         let delivered = (parts.starts.len() - had, events.len());
         member.regular.answered(front, delivered);
-        if !member.write(whole, now) {
-            self.cohort.release(number);
+        parts.made.push((number, whole.len()));
+    }
+
+    /// Writes the answers that are made.
+    fn write(&mut self, parts: &mut Parts, now: Duration) {
+        let mut begin = 0;
+        for (number, end) in parts.made.drain(..) {
+            let answer = &parts.whole[std::mem::replace(&mut begin, end)..end];
+            let member = self.cohort.with(number);
+            if member.is_some_and(|member| !member.write(answer, now)) {
+                self.cohort.release(number);
+            }
         }
+        parts.whole.clear();
     }
 }

@@ -3,7 +3,10 @@
 //! Invariant: a request is taken up here only if all of it is there, nothing is behind it, and it differs from the last one in its
 //! number, what it confirms, and its cookies alone.
 
-use std::io::{ErrorKind, Read as _};
+use std::{
+    io::{ErrorKind, Read as _},
+    time::Duration,
+};
 
 use halley_net::Spoke;
 use halley_wire::bayeux::Usual;
@@ -12,7 +15,10 @@ use super::{
     member::Way,
     open::{End, Open},
 };
-use crate::{carrier::websocket::frames, limits::REQUEST_BYTES};
+use crate::{
+    carrier::websocket::frames,
+    limits::{REQUEST_BYTES, TOGETHER_BYTES},
+};
 
 impl Open {
     /// Looks at all who have said something, or gone; whether there were any.
@@ -36,42 +42,69 @@ impl Open {
         }
     }
 
+    /// Reads what several have said, and then looks at that.
     fn hear_each(&mut self, spoke: &[Spoke]) {
-        let now = self.front.env().clock.monotonic();
-        let (mut room, mut unmasked) = ([0; REQUEST_BYTES], Vec::new());
-        for Spoke { number, ends } in spoke.iter().copied() {
-            let Some(member) = self.cohort.with(number) else {
-                continue;
-            };
-            let heard = match member.stream.read(&mut room) {
-                Ok(count) => &room[..count],
-                Err(error) if error.kind() == ErrorKind::WouldBlock => continue,
-                Err(_) => &[],
-            };
-            // Of its end, and of what did not fit, nothing more would be told.
-            let is_all = !heard.is_empty() && !ends && heard.len() < REQUEST_BYTES;
-            let next = match &mut member.way {
-                _ if !is_all => None,
-                Way::Polls(polls) => polls.next(heard),
-                Way::Socket(kept) => {
-                    kept.signs.note_heard(now);
-                    if frames::are_pongs(heard) {
-                        continue;
-                    }
-                    frames::message(heard, &mut unmasked).map(|message| (message, None))
+        let mut spoke = spoke.iter().copied();
+        let (mut read, mut unmasked) = (Vec::new(), Vec::new());
+        while spoke.len() > 0 {
+            let (mut room, mut begin) = ([0; TOGETHER_BYTES + REQUEST_BYTES], 0);
+            while begin <= TOGETHER_BYTES
+                && let Some(spoke) = spoke.next()
+            {
+                if let Some(count) = self.read(spoke.number, &mut room[begin..][..REQUEST_BYTES]) {
+                    read.push((spoke, begin..begin + count));
+                    begin += count;
                 }
-            };
-            if self.take_up(number, next).is_none() {
-                if let Some(member) = self.cohort.with(number) {
-                    member.has_said(heard);
-                }
-                self.cohort.release(number);
+            }
+            let now = self.front.env().clock.monotonic();
+            for (spoke, heard) in read.drain(..) {
+                self.look_into(spoke, &room[heard], &mut unmasked, now);
             }
         }
     }
 
+    /// How much a member has said, if there is any news: nothing at all at its end.
+    fn read(&mut self, number: usize, room: &mut [u8]) -> Option<usize> {
+        match self.cohort.with(number)?.stream.read(room) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => None,
+            read => Some(read.unwrap_or(0)),
+        }
+    }
+
+    /// Takes up what was `heard` of a member, or has it leave with that.
+    fn look_into(&mut self, spoke: Spoke, heard: &[u8], unmasked: &mut Vec<u8>, now: Duration) {
+        let Spoke { number, ends } = spoke;
+        let Some(member) = self.cohort.with(number) else {
+            return;
+        };
+        // Of its end, and of what did not fit, nothing more would be told.
+        let is_all = !heard.is_empty() && !ends && heard.len() < REQUEST_BYTES;
+        let next = match &mut member.way {
+            _ if !is_all => None,
+            Way::Polls(polls) => polls.next(heard),
+            Way::Socket(kept) => {
+                kept.signs.note_heard(now);
+                if frames::are_pongs(heard) {
+                    return;
+                }
+                frames::message(heard, unmasked).map(|message| (message, None))
+            }
+        };
+        if self.take_up(number, next, now).is_none() {
+            if let Some(member) = self.cohort.with(number) {
+                member.has_said(heard);
+            }
+            self.cohort.release(number);
+        }
+    }
+
     /// Has a member wait for its `next` message, of this browser; nothing where it has to go on by itself.
-    fn take_up(&mut self, number: usize, next: Option<(&[u8], Option<String>)>) -> Option<()> {
+    fn take_up(
+        &mut self,
+        number: usize,
+        next: Option<(&[u8], Option<String>)>,
+        now: Duration,
+    ) -> Option<()> {
         let front = &self.front;
         let member = self.cohort.with(number)?;
         let (body, browser) = next.unzip();
@@ -84,7 +117,7 @@ impl Open {
             }
             return None;
         };
-        let counted = member.regular.may_wait(front, browser.flatten())?;
+        let counted = member.regular.may_wait(front, browser.flatten(), now)?;
         self.cohort.ask(number, usual.id, usual.ack).then_some(())?;
         self.cohort.with(number)?.regular.wait(front, counted);
         Some(())

@@ -141,10 +141,14 @@ impl Regular {
         self.right.lasts(now, Duration::ZERO)
     }
 
-    /// Whether its next request, which comes from this `browser`, may wait for as long as any.
-    pub(crate) fn may_wait(&mut self, front: &Front, browser: Option<String>) -> Option<Counted> {
+    /// Whether its next request, which comes `now` from this `browser`, may wait for as long as any.
+    pub(crate) fn may_wait(
+        &mut self,
+        front: &Front,
+        browser: Option<String>,
+        now: Duration,
+    ) -> Option<Counted> {
         let config = &front.config().bayeux;
-        let now = front.env().clock.monotonic();
         if !self.right.lasts(now, config.timeout + RENEWAL_TIME) {
             return None;
         }
