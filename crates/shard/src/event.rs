@@ -3,7 +3,7 @@
 //! Invariant: immutable, and its text and data live in one allocation of its own, so that keeping an event
 //! never pins the batch it came in.
 
-use std::fmt;
+use std::{fmt, hint::black_box};
 
 use crate::{ChannelName, Content, Offset, Revision, Time, limits};
 
@@ -131,6 +131,17 @@ impl Event {
             recreated: self.recreated,
             body: self.body.clone(),
         }
+    }
+
+    /// Has the processor fetch it, and the beginning of its data, without waiting for that.
+    pub(crate) fn fetch(&self) {
+        /// Bytes that it fetches at a time, and behind which it goes on by itself.
+        const LINE_BYTES: usize = 64;
+        const FETCHED_BYTES: usize = 512;
+        let bytes = &self.body.bytes;
+        let lines = bytes[..bytes.len().min(FETCHED_BYTES)].chunks(LINE_BYTES);
+        let first = lines.fold(0, |all, line| all ^ line[0]);
+        black_box((first, bytes.last().copied(), self.revision, self.recreated));
     }
 
     /// Its channel.

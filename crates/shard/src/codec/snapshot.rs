@@ -9,7 +9,7 @@
 //! in the order of hashes or numbers, and what follows from the rest is left out. [`super::restore`] reads
 //! what stands here; the two change together.
 
-use std::{iter, sync::Arc};
+use std::{collections::VecDeque, iter, sync::Arc};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use xxhash_rust::xxh3::Xxh3;
@@ -31,6 +31,9 @@ use crate::{
 
 /// Bytes after which a chunk is given out; one record more at most.
 const CHUNK_BYTES: usize = 64 * 1024;
+/// Records whose events are fetched together. Events lie all over the memory: one by one, waiting for each takes most of a
+/// snapshot's time.
+const FETCHED_TOGETHER: usize = 32;
 
 /// The snapshot of a frozen view, as chunks of about 64 KiB to be written one after another; equal states
 /// give equal bytes. Made as it is asked for: no more than a chunk is in memory.
@@ -38,7 +41,8 @@ pub fn encode_snapshot(view: &Shard) -> impl Iterator<Item = Bytes> + '_ {
     let buffer = BytesMut::with_capacity(CHUNK_BYTES);
     Chunks {
         whole: is_whole(view),
-        records: records(view),
+        records: records(view).fuse(),
+        fetched: VecDeque::with_capacity(FETCHED_TOGETHER),
         buffer,
         checksum: Xxh3::new(),
         ended: false,
@@ -51,7 +55,8 @@ enum Record<'a> {
     Channel(&'a ChannelName, &'a Window<Arc<Event>>),
     /// An event, behind another of its channel or behind the floor.
     Event {
-        after: (Revision, Time),
+        before: Option<&'a Event>,
+        floor: Revision,
         event: &'a Event,
     },
     Tombstones {
@@ -91,15 +96,32 @@ fn has_sessions(view: &Shard) -> bool {
     view.level >= level::SESSIONS
 }
 
-struct Chunks<I> {
+struct Chunks<'a, I> {
     whole: bool,
     records: I,
+    /// The next ones.
+    fetched: VecDeque<Record<'a>>,
     buffer: BytesMut,
     checksum: Xxh3,
     ended: bool,
 }
 
-impl<'a, I: Iterator<Item = Record<'a>>> Iterator for Chunks<I> {
+impl<'a, I: Iterator<Item = Record<'a>>> Chunks<'a, I> {
+    fn next_record(&mut self) -> Option<Record<'a>> {
+        if self.fetched.is_empty() {
+            let next = self.records.by_ref().take(FETCHED_TOGETHER);
+            self.fetched.extend(next);
+            for record in &self.fetched {
+                if let Record::Event { event, .. } = record {
+                    event.fetch();
+                }
+            }
+        }
+        self.fetched.pop_front()
+    }
+}
+
+impl<'a, I: Iterator<Item = Record<'a>>> Iterator for Chunks<'a, I> {
     type Item = Bytes;
 
     fn next(&mut self) -> Option<Bytes> {
@@ -107,7 +129,7 @@ impl<'a, I: Iterator<Item = Record<'a>>> Iterator for Chunks<I> {
             return None;
         }
         while self.buffer.len() < CHUNK_BYTES && !self.ended {
-            match self.records.next() {
+            match self.next_record() {
                 Some(record) => record.put(self.whole, &mut self.buffer),
                 None => self.ended = true,
             }
@@ -149,13 +171,12 @@ fn channel<'a>(
     name: &'a ChannelName,
     window: &'a Window<Arc<Event>>,
 ) -> impl Iterator<Item = Record<'a>> {
-    let places = window
-        .events()
-        .map(|event| (event.revision(), event.time()));
-    let places = iter::once((window.floor().revision, Time::ZERO)).chain(places);
-    let events = places
-        .zip(window.events())
-        .map(|(after, event)| Record::Event { after, event });
+    let (floor, mut last) = (window.floor().revision, None);
+    let events = window.events().map(move |event| Record::Event {
+        before: last.replace(&**event),
+        floor,
+        event,
+    });
     iter::once(Record::Channel(name, window)).chain(events)
 }
 
@@ -210,9 +231,12 @@ impl Record<'_> {
                 put_number(window.events().len() as u64, out);
             }
             Self::Event {
-                after: (revision, time),
+                before,
+                floor,
                 event,
             } => {
+                let place = |event: &Event| (event.revision(), event.time());
+                let (revision, time) = before.map_or((floor, Time::ZERO), place);
                 put_number(event.revision().get() - revision.get(), out);
                 put_number(event.time().get() - time.get(), out);
                 event.recreated().put(out);

@@ -107,7 +107,12 @@ impl SnapshotWriter {
         self.sums.push(crc32c::crc32c(&self.waiting));
         self.written += self.waiting.len() as u64;
         self.waiting.clear();
-        self.sync()
+        self.sync()?;
+        if self.unhurried {
+            // It is read at a start, or never; and the next chunk's pages cost less where they are these once more.
+            self.file.uncache();
+        }
+        Ok(())
     }
 
     fn sync(&self) -> io::Result<()> {
