@@ -139,9 +139,11 @@ pub(crate) const MOVED_AT: usize = 32;
 /// Bytes of a request that such a cohort reads: a browser's with its cookies, and a token.
 pub(crate) const REQUEST_BYTES: usize = 4 * 1024;
 /// It makes so many answers before it writes them: what runs between two calls of the kernel finds the processor's caches cold.
-pub(crate) const ANSWERS_TOGETHER: usize = 16;
+pub(crate) const ANSWERS_TOGETHER: usize = 8;
 /// Bytes of such answers after which it makes no more, and of requests that it reads before it looks at them.
 pub(crate) const TOGETHER_BYTES: usize = 16 * 1024;
+/// For how long it reads no requests while members wait for events that are there.
+pub(crate) const ANSWERS_FIRST_TIME: Duration = Duration::from_millis(200);
 /// While it expects so many requests, it reads them together.
 pub(crate) const GATHERED_FROM: usize = 16;
 /// For how long they gather then, unless an event comes.

@@ -158,6 +158,12 @@ impl<T> Cohort<T> {
         self.answered
     }
 
+    /// Whether somebody may be waiting for the [next](Cohort::next) batch.
+    #[must_use]
+    pub fn has_more(&self) -> bool {
+        self.has_work
+    }
+
     /// What a member has with it.
     pub fn with(&mut self, member: usize) -> Option<&mut T> {
         Some(&mut self.members.get(member)?.with)

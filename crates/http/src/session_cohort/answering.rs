@@ -50,7 +50,7 @@ impl Open {
         while members.len() > 0 {
             let turn = front.cohorts().turn().await;
             let (now, date) = (clock.monotonic(), bare::date_line(clock.wall_ms()));
-            for number in &mut members {
+            for (count, number) in (1..).zip(&mut members) {
                 let is_unusual = |member: &mut Member| match batch.number {
                     Some(_) => member.is_unusual(now),
                     // The log has noted its batch: only the end of its right keeps it from that.
@@ -60,7 +60,7 @@ impl Open {
                     true => self.cohort.release(number),
                     false => self.make(&batch, number, &date, &mut parts),
                 }
-                if parts.made.len() == ANSWERS_TOGETHER || parts.whole.len() >= TOGETHER_BYTES {
+                if count % ANSWERS_TOGETHER == 0 || parts.whole.len() >= TOGETHER_BYTES {
                     self.write(&mut parts, now);
                     if clock.monotonic() >= now + SLICE_TIME {
                         break;

@@ -16,8 +16,8 @@ use crate::{
     carrier::cohort::Ears,
     front::Front,
     limits::{
-        AHEAD_LOOK, AHEAD_LOOKS, GATHERED_FOR, GATHERED_FROM, LOOKED_AT, MOVED_AT, SESSIONS_FEW,
-        SESSIONS_FEW_TIME, STUCK_TIME,
+        AHEAD_LOOK, AHEAD_LOOKS, ANSWERS_FIRST_TIME, GATHERED_FOR, GATHERED_FROM, LOOKED_AT,
+        MOVED_AT, SESSIONS_FEW, SESSIONS_FEW_TIME, STUCK_TIME,
     },
 };
 
@@ -37,6 +37,8 @@ pub(super) struct Open {
     looks_ahead: Duration,
     /// Those of keys and revocations that its members' rights were held against.
     changes: u64,
+    /// Until when it reads no requests, as some of its members still wait for the events that others have been given.
+    answers_until: Duration,
     /// When it last had members enough to be worth its descriptors.
     was_worth: Duration,
     /// When its WebSockets are looked at next, once it has had any.
@@ -104,6 +106,7 @@ impl Open {
             ahead: Vec::new(),
             looks_ahead: Duration::ZERO,
             pings: None,
+            answers_until: Duration::ZERO,
             was_worth: front.env().clock.monotonic(),
         })
     }
@@ -113,13 +116,20 @@ impl Open {
         self.front.admit().map_err(|_| End)?;
         self.cohort.take()?;
         self.admit_all(comers).await;
-        let has_heard = self.hear().await?;
+        let now = self.front.env().clock.monotonic();
+        let hears = now >= self.answers_until;
+        let has_heard = hears && self.hear().await?;
         self.look();
         self.ping().await;
         let batch = self.next(comers).await?;
         let has_answered = batch.is_some();
         if let Some(batch) = batch {
             self.answer(batch).await?;
+        }
+        if !self.cohort.has_more() {
+            self.answers_until = Duration::ZERO;
+        } else if hears {
+            self.answers_until = now + ANSWERS_FIRST_TIME;
         }
         self.let_go().await;
         members.set(self.cohort.len());
