@@ -11,6 +11,7 @@ use std::{
 };
 
 use halley_env::{BoxFuture, Env};
+use halley_shard::level;
 use metrics::{counter, gauge};
 use tokio::sync::{Notify, futures::Notified};
 use tracing::{debug, error, info, warn};
@@ -238,7 +239,8 @@ impl Link {
     async fn keep_to(&self, index: usize, cluster: Cluster) {
         let failed = self.once(|state| state.up.is_none().then_some(()));
         let mut failed = pin!(failed);
-        loop {
+        let seconds = limits::STANDING_EVERY.as_secs();
+        for asked in 0_u64.. {
             let asking = self.upstream(index).standing(cluster, limits::HELLO_MAX);
             tokio::select! {
                 biased;
@@ -257,7 +259,10 @@ impl Link {
                     Err(why) => debug!(upstream = self.name(index), %why, "no standing"),
                 },
             }
-            for _ in 0..limits::STANDING_EVERY.as_secs() {
+            // A new cluster raises its feature level a moment after it has begun.
+            let is_low = |told: &UpstreamStanding| told.level < level::KNOWN;
+            let may_rise = asked < seconds && self.state().told.as_ref().is_none_or(is_low);
+            for _ in 0..if may_rise { 1 } else { seconds } {
                 tokio::select! {
                     biased;
                     () = &mut failed => return,

@@ -317,6 +317,22 @@ impl ShardLog for Deciding {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_edge_soon_knows_the_feature_level_of_a_new_cluster() {
+    let (log, links) = linked(&[1]);
+    links[0].replace(Some(Arc::new(Deciding {
+        log: memory(1),
+        revocations: Mutex::default(),
+        is_cut_off: AtomicBool::new(false),
+    })));
+    log.formed().await;
+    tokio::time::sleep(ms(100)).await;
+    assert_eq!(log.feature_level(), level::FIRST);
+    links[0].replace(Some(memory(1)));
+    tokio::time::sleep(ms(1_000)).await;
+    assert_eq!(log.feature_level(), level::KNOWN);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_edge_knows_what_was_decided_only_by_an_upstream_that_knows() {
     let upper = Arc::new(Deciding {
         log: memory(1),
