@@ -53,7 +53,7 @@ async fn events(stay: &mut Stay<'_>, dice: &mut Dice) -> Result<(), End> {
         Some(client) => client,
         None => open(stay).await?,
     };
-    let number: u64 = (stay.place.cursor.as_ref()).map_or(0, |cursor| cursor.parse().unwrap_or(0));
+    let number: i64 = (stay.place.cursor.as_ref()).map_or(0, |cursor| cursor.parse().unwrap_or(0));
     let mut connect = json!({
         "channel": "/meta/connect", "clientId": client, "connectionType": "long-polling", "ext": {"ack": number},
     });
@@ -84,7 +84,7 @@ async fn events(stay: &mut Stay<'_>, dice: &mut Dice) -> Result<(), End> {
     let number = answer
         .ext
         .as_ref()
-        .and_then(|ext| ext.ack.as_ref()?.as_u64());
+        .and_then(|ext| ext.ack.as_ref()?.as_i64());
     let number = number.ok_or(End::Broken)?;
     stay.named(&number.to_string());
     Ok(())
