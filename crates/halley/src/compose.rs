@@ -297,7 +297,11 @@ impl Node {
         let hub = Hub::start(log.seam(), env.clone(), following);
         view.guarded(access.clone());
         let rights = access.keep(log.seam());
-        let quotas = Quotas::new(settings.quotas, Arc::clone(&env.clock));
+        let quotas = Quotas::with_sessions(
+            settings.quotas,
+            settings.sessions_per_minute,
+            Arc::clone(&env.clock),
+        );
         hub.limit(quotas.clone());
         let publisher = Publisher::new(log.seam(), env.clone()).within(quotas);
         let (said, admin) = (publisher.clone(), Some(log.admin(settings)));

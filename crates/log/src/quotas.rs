@@ -36,6 +36,8 @@ pub enum Quota {
     Bytes,
     /// Channels begun a minute.
     Channels,
+    /// Sessions begun a minute.
+    Sessions,
 }
 
 /// How much one client may use of each; 0: any.
@@ -74,6 +76,7 @@ pub struct Quotas(Option<Arc<Inner>>);
 #[derive(Debug)]
 struct Inner {
     config: QuotaConfig,
+    sessions_per_minute: u32,
     clock: Arc<dyn Clock>,
     state: Mutex<State>,
 }
@@ -95,7 +98,7 @@ struct State {
 #[derive(Clone, Copy, Debug, Default)]
 struct Account {
     here: [u32; 2],
-    paid: [Duration; 3],
+    paid: [Duration; 4],
 }
 
 /// Counts as one connection or subscription of its client until it is dropped.
@@ -114,6 +117,7 @@ impl Quota {
             Self::Publishes => "publishes a second",
             Self::Bytes => "bytes of payloads a second",
             Self::Channels => "new channels a minute",
+            Self::Sessions => "new sessions a minute",
         }
     }
 
@@ -124,6 +128,7 @@ impl Quota {
             Self::Publishes => "publishes",
             Self::Bytes => "bytes",
             Self::Channels => "channels",
+            Self::Sessions => "sessions",
         }
     }
 }
@@ -132,10 +137,21 @@ impl Quotas {
     /// Those of `config`; none if all are off.
     #[must_use]
     pub fn new(config: QuotaConfig, clock: Arc<dyn Clock>) -> Self {
-        let is_set = config != QuotaConfig::default();
+        Self::with_sessions(config, 0, clock)
+    }
+
+    /// The same, where a client may begin so many sessions a minute, all of them at once if need be; 0: any.
+    #[must_use]
+    pub fn with_sessions(
+        config: QuotaConfig,
+        sessions_per_minute: u32,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        let is_set = config != QuotaConfig::default() || sessions_per_minute > 0;
         Self(is_set.then(|| {
             Arc::new(Inner {
                 config,
+                sessions_per_minute,
                 clock,
                 state: Mutex::default(),
             })
@@ -156,6 +172,22 @@ impl Quotas {
     /// [`Exceeded`]
     pub fn subscribe(&self, client: ClientAddress) -> Result<Option<Counted>, Exceeded> {
         self.count(client, Quota::Subscriptions, |config| config.subscriptions)
+    }
+
+    /// `client` begins one more session.
+    ///
+    /// # Errors
+    /// [`Exceeded`]
+    pub fn begin_session(&self, client: ClientAddress) -> Result<(), Exceeded> {
+        let Some(inner) = self.of(client) else {
+            return Ok(());
+        };
+        let price = Price {
+            quota: Quota::Sessions,
+            limit: inner.sessions_per_minute,
+            ..inner.beginning()
+        };
+        inner.pay(client, &[price], true)
     }
 
     /// So many events with so many bytes from `client`.
@@ -434,7 +466,7 @@ impl Price {
     /// Until then may be paid in advance: twice what there is of a second, all that there is of a minute.
     fn at_once(&self) -> Duration {
         match self.quota {
-            Quota::Channels => self.time,
+            Quota::Channels | Quota::Sessions => self.time,
             _ => (self.time * 2).max(self.of(self.least)),
         }
     }

@@ -89,7 +89,7 @@ pub(crate) const TABLE: &[(&str, &[Metric])] = &[
         "halley_limit_exceeded_total" Counter "limit"
             "Refusals because of one of the settings `limits.…`"
         "halley_quota_exceeded_total" Counter "quota"
-            "Connections, subscriptions and publishes that were refused, or had to wait, because a client had used up its quota"
+            "Connections, subscriptions, sessions and publishes that were refused, or had to wait, because a client had used up its quota"
         "halley_session_changes_total" Counter "change"
             "What this node had remembered of the sessions of CometD's and Faye's clients"
         "halley_sessions_together" Gauge ""

@@ -18,6 +18,20 @@ pub(crate) enum OwnWord {
     Refused,
 }
 
+impl Record {
+    /// What the log has to be told so that a session lasts whose client is there, and whose name is so old.
+    pub(crate) fn sign_of_life(&self, age_ms: u64) -> Result<Option<SessionChange>, Refused> {
+        Ok(match &self.session {
+            Some(session) if session.ended => return Err(Refused::Unknown),
+            Some(_) => (self.idle_ms > SESSION_MS / 10).then_some(SessionChange::Touch),
+            None => (age_ms > SESSION_MS / 2).then(|| SessionChange::Attach {
+                interests: Vec::new(),
+                starts: Places::new(),
+            }),
+        })
+    }
+}
+
 impl Connecting {
     /// The session as it is, or why it is none.
     pub(crate) async fn record(&mut self) -> Result<Record, Refused> {
@@ -52,14 +66,7 @@ impl Connecting {
                 return Err(Refused::Unknown);
             }
         }
-        let sign_of_life = match &record.session {
-            Some(session) if session.ended => return Err(Refused::Unknown),
-            Some(_) => (record.idle_ms > SESSION_MS / 10).then_some(SessionChange::Touch),
-            None => (age_ms > SESSION_MS / 2).then(|| SessionChange::Attach {
-                interests: Vec::new(),
-                starts: Places::new(),
-            }),
-        };
+        let sign_of_life = record.sign_of_life(age_ms)?;
         let holds = record.session.as_ref().is_none_or(|session| session.holds);
         let waits = !name.habits.acks && self.asked.holds;
         let holds = (waits && !holds).then_some(SessionChange::Hold);

@@ -25,7 +25,7 @@ use crate::{
     changes::Changes,
     cohort::alone::Alone,
     heads::Heads,
-    limits::{AGAIN, LEADER_TIME, READ_TIME, STARTED_WITHIN, WATCH_EVERY},
+    limits::{AGAIN, GLANCE_TIME, LEADER_TIME, READ_TIME, STARTED_WITHIN, WATCH_EVERY},
     numbers::Numbers,
     seats::Seats,
 };
@@ -369,6 +369,32 @@ impl Sessions {
             Some(session) if session.ended => Err(Refused::Unknown),
             None if self.is_old(name) => Err(Refused::Unknown),
             _ => Ok(record.session),
+        }
+    }
+
+    /// Takes a message that asks nothing of its session for a sign of life. Where the log does not answer soon, it may go on.
+    ///
+    /// # Errors
+    /// [`Refused::Unknown`] where this node knows that the session is over.
+    pub async fn go_on(&self, name: &Name) -> Result<(), Refused> {
+        let looking = async {
+            let kept = self.kept(name.id)?;
+            let record = self.read_record(&kept, name.id, Revision::ZERO).await?;
+            if record.session.is_none() && self.is_old(name) {
+                return self.present(name).await.map(drop);
+            }
+            if let Some(change) = record.sign_of_life(self.own_age_ms(name))? {
+                kept.changes.tell(name.id, change);
+            }
+            Ok(())
+        };
+        tokio::select! {
+            biased;
+            looked = looking => match looked {
+                Err(Refused::Unknown) => looked,
+                _ => Ok(()),
+            },
+            () = self.0.env.clock.sleep(GLANCE_TIME) => Ok(()),
         }
     }
 

@@ -3,7 +3,9 @@
 mod clocks;
 mod cohort;
 mod lagging;
+mod late;
 mod model;
+mod publishers;
 mod reloaded;
 
 use std::{sync::Arc, time::Duration};

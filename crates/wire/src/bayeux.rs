@@ -4,9 +4,13 @@
 //! these clients add members of theirs.
 
 mod answer;
+mod answers;
+mod publishes;
 mod signs;
+mod steps;
 mod turns;
 mod usual;
+mod wishes;
 
 use std::{
     borrow::{Borrow, Cow},
@@ -20,9 +24,13 @@ pub use serde_json::value::RawValue;
 use crate::{Code, Rejection, json, limits::Limits};
 
 pub use answer::{Acks, Advice, Answer, FROM_ELSEWHERE, Reconnect, TYPES, delivery, error, gap};
+pub use answers::{Answers, Circumstances, Refusal, Told};
+pub use publishes::Publishes;
 pub use signs::Signs;
+pub use steps::{Step, Steps};
 pub use turns::Turns;
 pub use usual::{Usual, UsualAnswer};
+pub use wishes::Replay;
 
 /// Where clients shake hands.
 pub const HANDSHAKE: &str = "/meta/handshake";

@@ -62,6 +62,8 @@ pub fn places(number: u64, cut: &Cut) -> Places {
 
 #[cfg(test)]
 mod tests {
+    use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
+
     use super::*;
 
     fn at(places: &[u64]) -> Places {
@@ -95,6 +97,31 @@ mod tests {
             let mut beyond = from.clone();
             beyond[0] += widest + 1;
             assert_eq!(number(&cut, &known(&beyond)), None);
+        }
+    }
+
+    /// For each of some shards: where a cut is, how far a place lies behind it, and how far the next one behind that.
+    fn distances() -> impl Strategy<Value = Vec<(u64, u64, u64)>> {
+        select(&[1, 2, 4, 8, 16][..]).prop_flat_map(|shards| {
+            let half = reach(shards) / 2;
+            vec((0..1_u64 << 60, 0..=half, 0..=half + 1), shards)
+        })
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Default::default() })]
+
+        #[test]
+        fn any_place_within_reach_is_read_back_and_numbers_rise(each in distances(), mark in 1..CUT_MARKS - 1) {
+            let of = |place: fn(&(u64, u64, u64)) -> u64| each.iter().map(place).collect::<Vec<_>>();
+            let (from, first, next) = (of(|it| it.0), of(|it| it.0 + it.1), of(|it| it.0 + it.1 + it.2));
+            let cut = Cut { number: mark, places: at(&from) };
+            let [one, other] = [&first, &next].map(|place| number(&cut, &known(place)).expect("within reach"));
+            prop_assert_eq!((places(one, &cut), places(other, &cut)), (at(&first), at(&next)));
+            prop_assert!(other < 1 << 53 && super::mark(other) == mark);
+            prop_assert_eq!(one.cmp(&other), first.cmp(&next));
+            let newer = Cut { number: mark + 1, places: at(&next) };
+            prop_assert!(number(&newer, &known(&next)) > Some(other));
         }
     }
 

@@ -92,12 +92,15 @@ pub(super) fn bayeux(layer: &Layer) -> Result<BayeuxConfig, SettingsError> {
     })
 }
 
+/// How much one client may use of what `key` names.
+pub(super) fn quota(layer: &Layer, key: &'static str) -> Result<u32, SettingsError> {
+    let given = bounded(layer, key, 0, QUOTA_MAX)?;
+    Ok(u32::try_from(given).expect("at most QUOTA_MAX"))
+}
+
 /// How much one client may use of a node.
 pub(super) fn quotas(layer: &Layer) -> Result<QuotaConfig, SettingsError> {
-    let quota = |key| {
-        let given = bounded(layer, key, 0, QUOTA_MAX)?;
-        Ok(u32::try_from(given).expect("at most QUOTA_MAX"))
-    };
+    let quota = |key| quota(layer, key);
     Ok(QuotaConfig {
         connections: quota("quota.connections")?,
         subscriptions: quota("quota.subscriptions")?,

@@ -80,6 +80,8 @@ pub(crate) struct Settings {
     pub(crate) proxies: Proxies,
     /// How much one client may use.
     pub(crate) quotas: QuotaConfig,
+    /// How many sessions it may begin; 0: any.
+    pub(crate) sessions_per_minute: u32,
     /// From how many readers of the same on their streams are written to together; 1: all, 0: none.
     pub(crate) streams_together_from: usize,
     /// First settings of every shard of such a cluster.

@@ -172,6 +172,8 @@ pub(crate) const TABLE: &[Setting] = settings! {
         "Payload bytes a second that one client may publish, with the same bursts"
     "quota.channels_per_minute" "HALLEY_QUOTA_CHANNELS_PER_MINUTE" "quota-channels-per-minute" Integer "0" "COUNT"
         "New channels that one client may create in a minute"
+    "quota.sessions_per_minute" "HALLEY_QUOTA_SESSIONS_PER_MINUTE" "quota-sessions-per-minute" Integer "0" "COUNT"
+        "Handshakes of CometD's and Faye's clients that one client may make in a minute. Each may leave a session that the cluster remembers for ten minutes"
     "streams.together_from" "HALLEY_STREAMS_TOGETHER_FROM" "streams-together-from" Integer "2" "COUNT"
         "From this many readers of the same channels on, their event streams and WebSockets are written together, which costs less; CometD's and Faye's clients from this many or 16, whichever is more. 1: always, 0: never; at most 1000000. Those through TLS or HTTP/2 are always written singly"
     "retention.events_max" "HALLEY_RETENTION_EVENTS_MAX" "retention-events-max" Integer "1000" "COUNT"

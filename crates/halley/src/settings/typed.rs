@@ -55,6 +55,7 @@ pub(super) fn build(layer: &Layer) -> Result<Settings, SettingsError> {
         proxy_protocol: switch(layer, "http.proxy_protocol"),
         proxies: proxies(layer)?,
         quotas: clients::quotas(layer)?,
+        sessions_per_minute: clients::quota(layer, "quota.sessions_per_minute")?,
         streams_together_from: together(layer)?,
         shard: shard(layer)?,
         shares: shares(layer)?,

@@ -229,3 +229,29 @@ async fn limits_are_the_operators_and_errors_name_them() {
     let detail = refused["error"]["detail"].to_string();
     assert!(detail.contains("1 subscriptions are open"), "{refused}");
 }
+
+#[tokio::test]
+async fn clients_of_bayeux_have_the_same_quotas() {
+    let quotas = QuotaConfig {
+        channels_per_minute: 1,
+        subscriptions: 1,
+        ..QuotaConfig::default()
+    };
+    let node = Node::limited(HttpConfig::default(), quotas);
+    let post =
+        async |message: serde_json::Value| node.post("/bayeux", "", &message.to_string()).await;
+    let client = post(json!({"channel": "/meta/handshake"})).await.json()[0]["clientId"].clone();
+    let publish = |channel| json!({"channel": channel, "clientId": client, "data": 1});
+    let told = post(json!([publish("/a"), publish("/b")])).await.json();
+    assert_eq!(told[0]["successful"], true, "{told}");
+    assert_eq!(told[1]["error"], "429:/b:rate_limited");
+    post(json!({"channel": "/meta/subscribe", "clientId": client, "subscription": "/a"})).await;
+    let mut stream = Stream::open(&node, "/v1/sse/a", "").await;
+    stream.block().await.expect("an opening");
+    // An answer in its place would confirm the one before.
+    let refused = post(json!({"channel": "/meta/connect", "clientId": client})).await;
+    assert_eq!(
+        (refused.status, refused.code().as_ref()),
+        (429, "rate_limited")
+    );
+}

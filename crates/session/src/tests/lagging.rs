@@ -21,6 +21,8 @@ pub(super) struct Gate {
     opened: Notify,
     /// What is read meanwhile, where the node cannot ask for more either.
     read: Mutex<Option<ReadAnswer>>,
+    /// What is read of a session by whoever asks for nothing newer.
+    kept: Mutex<Option<ReadAnswer>>,
     /// How long reading takes, as on an edge.
     away: Duration,
     /// How often it was asked which sessions have changed.
@@ -42,6 +44,13 @@ pub(super) fn nodes_behind(away: Duration, settings: Settings) -> (Nodes, Arc<Ga
 }
 
 impl Gate {
+    /// The node's copy of this session stays as it is now, unless a later one is waited for.
+    pub(super) async fn keep(&self, nodes: &Nodes, name: &Name) {
+        let (log, query) = (nodes.each[1].hub().log(), ReadQuery::Session(name.id));
+        let now = log.read(ShardId::new(0), query, Revision::ZERO, LONG).await;
+        *self.kept.lock().expect("a lock") = Some(now.expect("it is read"));
+    }
+
     pub(super) fn set_closed(&self, closed: bool) {
         self.closed.store(closed, Ordering::Release);
         self.opened.notify_waiters();
@@ -99,6 +108,13 @@ impl ShardLog for Lagging {
     ) -> BoxFuture<'_, Result<ReadAnswer, LogError>> {
         if matches!(query, ReadQuery::SessionsChanged(_)) {
             self.1.looks.fetch_add(1, Ordering::Relaxed);
+        }
+        if let Some(kept @ ReadAnswer::Session { as_of, .. }) =
+            &*self.1.kept.lock().expect("a lock")
+            && matches!(query, ReadQuery::Session(_))
+            && *as_of >= at_least
+        {
+            return Box::pin(std::future::ready(Ok(kept.clone())));
         }
         if let Some(known) = &*self.1.read.lock().expect("a lock") {
             let known = match known {

@@ -109,7 +109,7 @@ impl SnapshotWriter {
         self.waiting.clear();
         self.sync()?;
         if self.unhurried {
-            // It is read at a start, or never; and the next chunk's pages cost less where they are these once more.
+            // Only a start reads it, or a follower that lags; and the next chunk's pages cost less where they are these once more.
             self.file.uncache();
         }
         Ok(())

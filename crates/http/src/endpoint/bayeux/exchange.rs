@@ -1,16 +1,18 @@
-//! One client's messages and their answers, whatever they travel by.
+//! What one client's messages ask for is done here, whatever they travel by: with its rights, its session and the log. In which
+//! [`Steps`], and what the [`Answers`] say, is `wire`'s.
 
 use std::{sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use halley_auth::{Caller, Verb, Who};
 use halley_log::PublishError;
 use halley_session::{Begins, Habits, Name, Refused};
-use halley_shard::{ChannelName, Interest, Offset, Revision};
+use halley_shard::{Interest, Revision};
 use halley_wire::{
     Code, Rejection,
-    bayeux::{self, Acks, Advice, Answer, Message, Named, Reconnect},
-    request,
+    bayeux::{
+        self, Acks, Advice, Answers, Asked, Circumstances, Message, Named, Reconnect, Refusal,
+        Replay, Step, Steps, Told,
+    },
 };
 
 use crate::{
@@ -25,9 +27,6 @@ mod connecting;
 mod publishing;
 
 pub(crate) use connecting::{Came, Connect, Offered, Regular, usual_answer, write_events};
-
-/// Channels between a client and a server: nobody else reads them, and here nobody does.
-const SERVICE: &str = "/service/";
 
 /// Answers in JSON; or why a request for events cannot be answered now.
 pub(crate) type List = Result<Vec<u8>, Rejection>;
@@ -59,69 +58,44 @@ enum Way {
 /// What a session reads, and since when; nothing where everybody may do everything.
 type Reads = Option<(Vec<Interest>, Revision)>;
 
-/// Why a message is refused.
-pub(crate) enum Wrong {
-    /// Its session is none.
-    Session,
-    /// It names no channel.
-    Channel,
-    /// Its token has more rights than a session can keep.
-    Rights(Rejection),
-    Rejected(Rejection),
-}
+/// Why a message is refused, of whatever can go wrong here.
+pub(crate) struct Wrong(Refusal);
 
-/// Whether a refusal passes by itself.
-fn passes(rejection: &Rejection) -> bool {
-    matches!(
-        rejection.code,
-        Code::Overloaded
-            | Code::NoLeader
-            | Code::Draining
-            | Code::UnknownOutcome
-            | Code::RateLimited
-    )
+impl From<Refusal> for Wrong {
+    fn from(refusal: Refusal) -> Self {
+        Self(refusal)
+    }
 }
 
 impl From<Rejection> for Wrong {
     fn from(rejection: Rejection) -> Self {
-        Self::Rejected(rejection)
+        Self(Refusal::Rejected(rejection))
     }
 }
 
 impl From<Box<Rejection>> for Wrong {
     fn from(rejection: Box<Rejection>) -> Self {
-        Self::Rejected(*rejection)
+        Self::from(*rejection)
     }
 }
 
 impl From<Reject> for Wrong {
     fn from(reject: Reject) -> Self {
-        Self::Rejected(reject.rejection)
+        Self::from(reject.rejection)
     }
 }
 
 impl From<Refused> for Wrong {
     fn from(refused: Refused) -> Self {
         let detail = refused.to_string();
-        Self::Rejected(match refused {
-            Refused::Unknown => return Self::Session,
+        Self::from(match refused {
+            Refused::Unknown => return Self(Refusal::Session),
             Refused::Level { .. } | Refused::Full => Rejection::new(Code::Overloaded, detail),
             Refused::TooMany => Rejection::beyond("channels", Code::TooManyChannels, detail),
             Refused::Exceeded(exceeded) => Reject::from(exceeded).rejection,
             Refused::Log(error) => rejection_of_publish(&PublishError::Log(error)),
         })
     }
-}
-
-/// What a message came to.
-#[derive(Default)]
-pub(crate) struct Told {
-    /// Events that stand before its answer.
-    events: Bytes,
-    client: Option<String>,
-    acks: Option<Acks>,
-    replays: bool,
-    advice: Option<Advice>,
 }
 
 impl Exchange {
@@ -191,130 +165,99 @@ impl Exchange {
     /// Why a request for events cannot be answered now. Its client must not take that for an answer: it would confirm the
     /// one before.
     pub(crate) async fn answer_all(&self, messages: &[Message]) -> Result<Vec<u8>, Rejection> {
-        let mut told = vec![b'['];
-        // Whoever shakes hands has no session for what stands beside it.
-        let handshake = messages.iter().find(|one| one.channel == bayeux::HANDSHAKE);
-        let messages = handshake.map_or(messages, std::slice::from_ref);
-        let is_publish = |one: &Message| matches!(one.asked, bayeux::Asked::Publish { .. });
-        // Publishes of one session that follow each other go together.
-        let together = |one: &Message, next: &Message| {
-            is_publish(one) && is_publish(next) && one.client == next.client && next.token.is_none()
-        };
-        let mut connects = 0;
-        for some in messages.chunk_by(together) {
-            let mut stored = match some {
-                [_, _, ..] => Box::pin(self.publish_all(some)).await,
-                _ => Vec::new(),
-            }
-            .into_iter();
-            for message in some {
-                if told.len() > 1 {
-                    told.push(b',');
+        let mut answers = Answers::default();
+        for step in Steps::new(messages) {
+            let came = present(&self.front);
+            let mut add = |message, told| {
+                add(
+                    &self.front,
+                    message,
+                    &told,
+                    (came, self.types()),
+                    &mut answers,
+                )
+            };
+            match step {
+                Step::One { message, is_alone } => {
+                    add(message, Box::pin(self.told(message, is_alone)).await)?
                 }
-                let mut stored = stored.next();
-                if message.is_connect() {
-                    connects += 1;
-                    if connects > 1 {
-                        let detail = "one request for events is answered at a time";
-                        let rejection = Rejection::new(Code::BodyInvalid, detail);
-                        stored = Some(Err(rejection.into()));
+                Step::Refuse(message, rejection) => add(message, Err(rejection.into()))?,
+                Step::Publishes(some) => {
+                    let mut stored = Box::pin(self.publish_all(some))
+                        .await
+                        .unwrap_or_default()
+                        .into_iter();
+                    for message in some {
+                        match stored.next() {
+                            Some(stored) => add(message, stored)?,
+                            None => add(message, Box::pin(self.publish(message)).await)?,
+                        }
                     }
                 }
-                self.answer(message, messages.len() == 1, stored, &mut told)
-                    .await?;
             }
         }
-        told.push(b']');
-        Ok(told)
+        Ok(answers.list())
     }
 
-    /// Appends the answer to a message; to one that is `done` already, what became of it.
-    async fn answer(
-        &self,
-        message: &Message,
-        is_alone: bool,
-        done: Option<Result<Told, Wrong>>,
-        out: &mut Vec<u8>,
-    ) -> Result<(), Rejection> {
-        let came = present(&self.front);
-        let told = match done {
-            Some(done) => done,
-            None => Box::pin(self.told(message, is_alone)).await,
-        };
-        write(&self.front, message, told, came, self.types(), out)
-    }
-
+    /// Does what a message asks for.
     async fn told(&self, message: &Message, is_alone: bool) -> Result<Told, Wrong> {
-        if let bayeux::Asked::Handshake {
-            types,
-            acks,
-            repeats,
-            replays,
-        } = &message.asked
-        {
-            let habits = Habits {
-                acks: *acks,
-                repeats: *repeats,
-                replays: *replays,
-            };
-            let who = self.who.clone()?;
-            let shaking = self.shake_hands(who, message, types.as_deref(), habits);
-            return shaking.await;
-        }
-        if message.is_connect() {
-            let mut connect = self.begin(message, is_alone).await?;
-            let answered = connect.wait().await?;
-            return Ok(connect.answered(&self.front, &answered));
-        }
-        let (who, name, _) = self.session_of(message).await?;
+        let (sessions, limits) = (self.front.sessions(), &self.front.config().limits);
         match &message.asked {
-            bayeux::Asked::Subscribe(named) => self.subscribe(&who, &name, named).await,
-            bayeux::Asked::Unsubscribe(named) => {
-                let interests = self.interests(named)?;
-                self.front.sessions().unsubscribe(&name, interests).await?;
-                Ok(Told::default())
+            &Asked::Handshake {
+                acks,
+                repeats,
+                replays,
+                ..
+            } => {
+                let habits = Habits {
+                    acks,
+                    repeats,
+                    replays,
+                };
+                return self.shake_hands(message, habits).await;
             }
-            bayeux::Asked::Disconnect => {
-                self.front.sessions().end(&name).await?;
-                Ok(Told::default())
+            Asked::Connect { .. } => {
+                let mut connect = self.begin(message, is_alone).await?;
+                let answered = connect.wait().await?;
+                return Ok(connect.answered(&self.front, &answered));
             }
-            bayeux::Asked::Publish { .. } => Box::pin(self.publish(&who, &name, message)).await,
-            bayeux::Asked::Handshake { .. }
-            | bayeux::Asked::Connect { .. }
-            | bayeux::Asked::Unknown => {
+            Asked::Publish { .. } => return Box::pin(self.publish(message)).await,
+            Asked::Subscribe(named) => {
+                let (who, name, _) = self.session_of(message).await?;
+                self.subscribe(&who, &name, named).await?;
+            }
+            Asked::Unsubscribe(named) => {
+                let (_, name, _) = self.session_of(message).await?;
+                let interests = named.interests(limits)?;
+                if !interests.is_empty() {
+                    sessions.unsubscribe(&name, interests).await?;
+                }
+            }
+            Asked::Disconnect => sessions.end(&self.session_of(message).await?.1).await?,
+            Asked::Unknown => {
+                self.session_of(message).await?;
                 let detail = "only servers know this channel";
-                Err(Rejection::new(Code::Forbidden, detail).into())
+                return Err(Rejection::new(Code::Forbidden, detail).into());
             }
         }
+        Ok(Told::default())
     }
 
     /// Whose message it is, in which session, and what that reads.
     async fn session_of(&self, message: &Message) -> Result<(Who, Name, Reads), Wrong> {
         let who = self.who.clone()?;
         if message.channel.is_empty() {
-            return Err(Wrong::Channel);
+            return Err(Refusal::Channel.into());
         }
-        let name = message.client.as_deref().ok_or(Wrong::Session)?;
+        let name = message.client.as_deref().ok_or(Refusal::Session)?;
         let name = self.front.sessions().find(name).await?;
         let (who, reads) = self.who_of(who, &name, message).await?;
         Ok((who, name, reads))
     }
 
-    async fn shake_hands(
-        &self,
-        mut who: Who,
-        message: &Message,
-        types: Option<&[String]>,
-        habits: Habits,
-    ) -> Result<Told, Wrong> {
-        let known = self.types();
-        if types.is_some_and(|types| !types.iter().any(|name| known.contains(&name.as_str()))) {
-            let detail = format!(
-                "none of the connection types is one of {}",
-                known.join(", ")
-            );
-            return Err(Rejection::new(Code::ParameterInvalid, detail).into());
-        }
+    async fn shake_hands(&self, message: &Message, habits: Habits) -> Result<Told, Wrong> {
+        let mut who = self.who.clone()?;
+        message.check_types(self.types())?;
         let access = self.front.access();
         if let Some(token) = &message.token {
             if access.is_open() {
@@ -323,7 +266,9 @@ impl Exchange {
             who.caller = access.renewed(&who.caller, token)?;
         }
         access.may_go_on(&who.caller)?;
-        let told = access.remember(&who.caller).map_err(Wrong::Rights)?;
+        let told = access.remember(&who.caller).map_err(Refusal::Rights)?;
+        let quotas = self.front.publisher().quotas();
+        quotas.begin_session(who.address).map_err(Reject::from)?;
         let sessions = self.front.sessions();
         let client = sessions.open(habits).await?;
         if !told.is_empty() {
@@ -374,37 +319,28 @@ impl Exchange {
         }
     }
 
-    fn interests(&self, named: &Named) -> Result<Vec<Interest>, Rejection> {
-        let names = named.names.iter().map(String::as_str);
-        request::interests(names, &self.front.config().limits)
-    }
-
-    async fn subscribe(&self, who: &Who, name: &Name, named: &Named) -> Result<Told, Wrong> {
-        // Nobody publishes there; it is agreed to, and nothing is remembered.
-        let is_service = |name: &String| name.starts_with(SERVICE);
-        if !named.names.is_empty() && named.names.iter().all(is_service) {
-            return Ok(Told::default());
-        }
-        let interests = self.interests(named)?;
+    async fn subscribe(&self, who: &Who, name: &Name, named: &Named) -> Result<(), Wrong> {
+        let interests = named.interests(&self.front.config().limits)?;
         let access = self.front.access();
         for interest in &interests {
             access.allow(&who.caller, Verb::Subscribe, interest).await?;
         }
         let (mut from_now, mut earlier) = (Vec::new(), Vec::new());
         for interest in interests {
-            match begins(named, &interest)? {
+            match named.replay(&interest)? {
                 None => from_now.push(interest),
-                Some(replayed) => earlier.push(replayed),
+                Some(replay) => earlier.push(replay),
             }
         }
         let sessions = self.front.sessions();
         if !from_now.is_empty() {
             sessions.subscribe(name, from_now).await?;
         }
-        for (channel, begins) in earlier {
+        for Replay { channel, behind } in earlier {
+            let begins = behind.map_or(Begins::Oldest, Begins::Behind);
             sessions.replay(name, channel, begins).await?;
         }
-        Ok(Told::default())
+        Ok(())
     }
 }
 
@@ -419,7 +355,7 @@ async fn caller_of(
     if !shown.has_token() || !access.replaces(told, shown)? {
         return Ok(access.recall(told, shown)?);
     }
-    let told = access.remember(shown).map_err(Wrong::Rights)?;
+    let told = access.remember(shown).map_err(Refusal::Rights)?;
     front.sessions().identify(name, told).await?;
     Ok(shown.clone())
 }
@@ -430,120 +366,38 @@ fn present(front: &Front) -> (u64, Duration) {
     (clock.wall_ms(), clock.monotonic())
 }
 
-/// Appends what a message that `came` then is told.
-fn write(
+/// Adds what a message is told that `came` then, whose client may come by these `types`.
+fn add(
     front: &Front,
     message: &Message,
-    told: Result<Told, Wrong>,
-    (received_ms, began): (u64, Duration),
-    types: &[&str],
-    out: &mut Vec<u8>,
+    told: &Result<Told, Wrong>,
+    ((received_ms, began), types): ((u64, Duration), &[&str]),
+    answers: &mut Answers,
 ) -> Result<(), Rejection> {
-    let waited = front.env().clock.monotonic().saturating_sub(began);
-    let (told, error) = match told {
-        Ok(told) => (told, None),
-        Err(Wrong::Rejected(rejection)) if message.is_connect() && passes(&rejection) => {
-            return Err(rejection);
-        }
-        Err(wrong) => refused(front, message, &wrong),
+    let told = told.as_ref().map_err(|Wrong(refusal)| refusal);
+    let at = Circumstances {
+        received_ms,
+        waited_ms: ms(front.env().clock.monotonic().saturating_sub(began)),
+        timeout_ms: ms(front.config().bayeux.timeout),
+        retry_ms: told.map_or_else(|_| retry_ms(front, RETRY_LATER_MS), |_| 0),
+        types,
     };
-    if !told.events.is_empty() {
-        out.extend_from_slice(&told.events);
-        out.push(b',');
+    answers.add(message, told, &at)?;
+    if let Some(rejection) = told.err().and_then(Refusal::rejection) {
+        crate::meters::note_reject(rejection);
     }
-    let subscription = match &message.asked {
-        bayeux::Asked::Subscribe(named) | bayeux::Asked::Unsubscribe(named) => {
-            named.written.as_deref()
-        }
-        _ => None,
-    };
-    let waited_ms = u64::try_from(waited.as_millis()).unwrap_or(u64::MAX);
-    let clocks = message.clocks.as_deref();
-    let answer = Answer {
-        channel: &message.channel,
-        id: message.id.as_deref(),
-        client: told.client.as_deref(),
-        subscription,
-        error: error.as_deref(),
-        advice: told.advice,
-        acks: told.acks,
-        replays: told.replays,
-        clocks: clocks.map(|clocks| (clocks, received_ms, waited_ms)),
-    };
-    answer.write_with(types, out);
     Ok(())
 }
 
 fn advice(front: &Front, reconnect: Reconnect, interval_ms: u64) -> Advice {
-    let timeout = front.config().bayeux.timeout;
     Advice {
         reconnect,
         interval_ms,
-        timeout_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
+        timeout_ms: ms(front.config().bayeux.timeout),
         is_one_of_many: false,
     }
 }
 
-/// What is said of a refusal, and how to go on.
-fn refused(front: &Front, message: &Message, wrong: &Wrong) -> (Told, Option<String>) {
-    let is_handshake = message.channel == bayeux::HANDSHAKE;
-    let (error, reconnect) = match wrong {
-        Wrong::Session => ("402::session_unknown".to_owned(), Reconnect::Handshake),
-        Wrong::Channel => ("400::channel_missing".to_owned(), Reconnect::Retry),
-        Wrong::Rights(rejection) | Wrong::Rejected(rejection) => {
-            crate::meters::note_reject(rejection);
-            let of = match &message.asked {
-                // No fault of what the message names.
-                _ if matches!(wrong, Wrong::Rights(_)) => rejection.detail.clone(),
-                bayeux::Asked::Subscribe(named) | bayeux::Asked::Unsubscribe(named) => {
-                    named.names.join(" ")
-                }
-                bayeux::Asked::Publish { .. } => message.channel.clone(),
-                _ => String::new(),
-            };
-            let reconnect = match (passes(rejection), is_handshake) {
-                (true, _) => Reconnect::Retry,
-                // With another token it may go on.
-                (false, false) => Reconnect::Handshake,
-                // Faye's client shakes hands again by itself, unless it is told never to: then it stays silent for good.
-                (false, true) => match message.asked {
-                    bayeux::Asked::Handshake { repeats: true, .. } => Reconnect::Retry,
-                    _ => Reconnect::Never,
-                },
-            };
-            (bayeux::error(rejection, &of), reconnect)
-        }
-    };
-    let interval_ms = match reconnect {
-        Reconnect::Retry => retry_ms(front, RETRY_LATER_MS),
-        Reconnect::Handshake | Reconnect::Never => 0,
-    };
-    let goes_on = is_handshake || message.is_connect();
-    let told = Told {
-        advice: goes_on.then(|| advice(front, reconnect, interval_ms)),
-        ..Told::default()
-    };
-    (told, Some(error))
-}
-
-/// A channel that is to be read from an earlier place on, and from where.
-fn begins(named: &Named, interest: &Interest) -> Result<Option<(ChannelName, Begins)>, Rejection> {
-    let from = named.replays.get(interest.as_str()).copied();
-    let refuse = |detail: String| Err(Rejection::new(Code::ParameterInvalid, detail));
-    let begins = match from.unwrap_or(bayeux::NEWEST) {
-        bayeux::NEWEST => return Ok(None),
-        bayeux::OLDEST => Begins::Oldest,
-        offset => match u64::try_from(offset) {
-            Ok(offset) => Begins::Behind(Offset::new(offset)),
-            Err(_) => {
-                let detail =
-                    "`replay` takes an offset, -1 for new events, or -2 for all that are kept";
-                return refuse(detail.into());
-            }
-        },
-    };
-    match interest {
-        Interest::Channel(channel) => Ok(Some((channel.clone(), begins))),
-        Interest::Pattern(_) => refuse("only channels are replayed, no patterns".into()),
-    }
+fn ms(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

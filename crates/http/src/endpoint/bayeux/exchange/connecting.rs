@@ -14,10 +14,10 @@ use halley_session::{Answered, Asked, Connecting};
 use halley_shard::Retained as _;
 use halley_wire::{
     Rejection,
-    bayeux::{self, Acks, Message, RawValue, Reconnect},
+    bayeux::{self, Acks, Answers, Message, RawValue, Reconnect, Refusal, Told},
 };
 
-use super::{Exchange, Told, Way, Wrong, advice, present, write};
+use super::{Exchange, Way, Wrong, add, advice, present};
 use crate::{
     carrier::streamed::retry_ms,
     endpoint::bayeux::browsers::Held,
@@ -34,9 +34,6 @@ use right::Right;
 
 /// After how many milliseconds a client asks again whose requests do not wait.
 const CROWDED_MS: u64 = 2_000;
-
-/// Bytes of most answers without the events behind them.
-const ANSWER_BYTES: usize = 256;
 
 /// A request for events that may be answered.
 pub(crate) struct Connect {
@@ -75,7 +72,7 @@ impl Exchange {
         let came = present(&self.front);
         let mut connect = match self.begin(&message, true).await {
             Ok(connect) => connect,
-            Err(wrong) => return listed(&self.front, &message, Err(wrong), came).map(Err),
+            Err(wrong) => return listed(&self.front, &message, &Err(wrong), came).map(Err),
         };
         connect.id = message.id.take();
         let clocks = message.clocks.take();
@@ -86,7 +83,7 @@ impl Exchange {
     /// Takes up a request, if it may be answered.
     pub(super) async fn begin(&self, message: &Message, is_alone: bool) -> Result<Connect, Wrong> {
         let bayeux::Asked::Connect { timeout_ms, ack } = &message.asked else {
-            return Err(Wrong::Channel);
+            return Err(Refusal::Channel.into());
         };
         let (who, name, reads) = self.session_of(message).await?;
         let wait = match is_alone {
@@ -223,7 +220,12 @@ impl Connect {
             Some(Clocks { asked, came }) => (Some(asked), came),
             None => (None, present(front)),
         };
-        listed(front, &Message::connect(self.id.take(), clocks), told, came)
+        listed(
+            front,
+            &Message::connect(self.id.take(), clocks),
+            &told,
+            came,
+        )
     }
 }
 
@@ -231,15 +233,12 @@ impl Connect {
 fn listed(
     front: &Front,
     message: &Message,
-    told: Result<Told, Wrong>,
+    told: &Result<Told, Wrong>,
     came: (u64, Duration),
 ) -> Result<Vec<u8>, Rejection> {
-    let events = told.as_ref().map_or(0, |told| told.events.len());
-    let mut out = Vec::with_capacity(ANSWER_BYTES + events);
-    out.push(b'[');
-    write(front, message, told, came, &bayeux::TYPES, &mut out)?;
-    out.push(b']');
-    Ok(out)
+    let mut answers = Answers::default();
+    add(front, message, told, (came, &bayeux::TYPES), &mut answers)?;
+    Ok(answers.list())
 }
 
 /// Events and gaps as clients read them, a comma between each two; `starts` is told where each begins.
