@@ -290,7 +290,7 @@ async fn over_a_cluster(test: &str, programs: &[&str], arguments: &[&str]) {
     let Some(folder) = folder(test, programs) else {
         return;
     };
-    // Three nodes, and room for the proxies before them.
+    // Three nodes, and room for an edge, or for the proxies before them.
     let base = ports::free(4);
     let mut command = command("node", &folder);
     command
@@ -326,7 +326,7 @@ async fn firefox_is_given_everything_by_every_transport() {
 /// Seconds in which nodes are killed.
 #[tokio::test]
 async fn cometd_and_faye_do_not_notice_when_their_node_dies() {
-    let seconds = std::env::var("HALLEY_BAYEUX_SECONDS").unwrap_or_else(|_| "12".to_owned());
+    let seconds = std::env::var("HALLEY_BAYEUX_SECONDS").unwrap_or_else(|_| "16".to_owned());
     let seconds = format!("seconds={seconds}");
     let arguments = [&script("bayeux.mjs"), seconds.as_str()];
     over_a_cluster("cometd and faye", &["node"], &arguments).await;
@@ -342,6 +342,18 @@ async fn nor_do_those_that_are_served_in_cohorts() {
 async fn any_node_goes_on_with_a_session_of_bayeux() {
     let arguments = ["--test", &script("sessions.test.mjs")];
     over_a_cluster("sessions of Bayeux", &["node"], &arguments).await;
+}
+
+#[tokio::test]
+async fn every_node_speaks_bayeux_as_it_is_specified() {
+    let arguments = ["--test", &script("dialect.test.mjs")];
+    over_a_cluster("the dialect of Bayeux", &["node"], &arguments).await;
+}
+
+#[tokio::test]
+async fn every_node_goes_by_the_rights_of_a_session() {
+    let arguments = ["--test", &script("rights.test.mjs")];
+    over_a_cluster("rights of sessions", &["node"], &arguments).await;
 }
 
 /// For how many seconds nothing is published; none in CI.

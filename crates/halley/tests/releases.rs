@@ -76,6 +76,18 @@ async fn roll(cluster: &mut Cluster, wrapper: &[String], clients: &Clients) {
     }
 }
 
+/// What a node says to a handshake of Bayeux.
+async fn handshake(at: SocketAddr) -> http::Answer {
+    let request = http::request(
+        "POST",
+        at,
+        "/bayeux",
+        &[],
+        r#"{"channel":"/meta/handshake"}"#,
+    );
+    http::ask(at, request).await.expect("it answers")
+}
+
 async fn level(node: &Replica) -> u32 {
     node.sees("a calm cluster", |status| {
         let led = status.groups.iter().all(|group| group.leader.is_some());
@@ -137,6 +149,16 @@ async fn rolled_there_and_back_and_finalized() {
             status.notices.iter().any(told).then_some(())
         })
         .await;
+    let newer = [cluster.nodes[0].at.http, edges[1].http];
+    for at in newer {
+        let told = handshake(at).await;
+        let why = String::from_utf8_lossy(&told.body);
+        assert_eq!(told.status, 503, "{why}");
+        assert!(
+            told.headers.contains_key("retry-after") && why.contains("finalize"),
+            "{why}"
+        );
+    }
     let level = until("all know it", async || admin.cluster_finalize().await.ok()).await;
     assert_eq!(level, LEVEL);
     for node in &cluster.nodes {
@@ -144,6 +166,15 @@ async fn rolled_there_and_back_and_finalized() {
             (status.feature_level == LEVEL)
                 .then(|| calm(status))
                 .flatten()
+        })
+        .await;
+    }
+    for at in newer {
+        until("sessions are served", async || {
+            let told = handshake(at).await;
+            String::from_utf8_lossy(&told.body)
+                .contains("clientId")
+                .then_some(())
         })
         .await;
     }

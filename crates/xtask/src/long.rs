@@ -39,11 +39,18 @@ const CLUSTER: &[Count] = &[(
 )];
 
 /// Clients behind proxies.
-const CLIENTS: &[Count] = &[(
-    "HALLEY_IDLE_SECONDS",
-    "300",
-    "seconds for which a stream behind nginx and HAProxy is idle before it must deliver",
-)];
+const CLIENTS: &[Count] = &[
+    (
+        "HALLEY_BAYEUX_SECONDS",
+        "120",
+        "seconds in which a node is killed every five under CometD's and Faye's clients",
+    ),
+    (
+        "HALLEY_IDLE_SECONDS",
+        "300",
+        "seconds for which a stream behind nginx and HAProxy is idle before it must deliver",
+    ),
+];
 
 /// All of it, or one part that is not among all.
 #[derive(Clone, Debug, clap::Args)]

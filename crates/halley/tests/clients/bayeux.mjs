@@ -1,7 +1,8 @@
-// CometD's and Faye's clients, as they come from npm, behind a balancer that gives each connection to the next node, while nodes
-// are killed. What is published through a node's own interface must come to each of them.
+// CometD's and Faye's clients, as they come from npm, behind a balancer that gives each connection to the next of three
+// replicas and an edge, while these are killed in turn. What is published through a node's own interface must come to each client.
+// Then some of them say everything else that they can.
 //
-// usage: node bayeux.mjs [clients=3] [seconds=12] [only=NAME] [together=1]
+// usage: node bayeux.mjs [clients=3] [seconds=16] [only=NAME] [together=1]
 //   together: sessions are served in cohorts however few they are, and all by WebSocket must have been in one
 //   HALLEY_BINARY, HALLEY_BASE_PORT: a cluster of its own; HALLEY_TEST_CLIENTS: a folder with node_modules
 import assert from "node:assert/strict";
@@ -14,15 +15,37 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { cluster, until } from "./cluster.mjs";
+import { COMETD, speaking } from "./speaking.mjs";
 
 const given = Object.fromEntries(process.argv.slice(2).map((pair) => pair.split("=")));
-const { clients: count = 3, seconds = 12, only = "", together } = given;
+const { clients: count = 3, seconds = 16, only = "", together } = given;
 const clients = `${process.env.HALLEY_TEST_CLIENTS}/`;
 const load = (name, file) => import(pathToFileURL(join(clients, "node_modules", name, file)));
 const { adapt } = await load("cometd-nodejs-client", "cometd-nodejs-client.js");
 adapt();
 const comet = await load("cometd", "cometd.js");
 const faye = createRequire(clients)("faye");
+
+/** As much of a page as it takes to load scripts. */
+window.document = {
+  createElement: () => ({}),
+  getElementsByTagName: () => [{
+    removeChild() {},
+    appendChild(script) {
+      // Each client names its functions as if it had the page to itself.
+      const name = new URL(script.src).searchParams.get("jsonp");
+      const call = window[name];
+      fetch(script.src, { headers: { "Sec-Fetch-Site": "same-origin" } })
+        .then((answer) => (answer.ok ? answer.text() : Promise.reject(answer)))
+        .then((text) => new Function(name, text)(call), () => script.onerror({ type: "error" }));
+    },
+  }],
+};
+const TRANSPORTS = {
+  "websocket": comet.WebSocketTransport,
+  "long-polling": comet.LongPollingTransport,
+  "callback-polling": comet.CallbackPollingTransport,
+};
 
 /** Each connection goes to the next node that takes it. */
 async function balancer(nodes) {
@@ -46,15 +69,15 @@ async function balancer(nodes) {
 }
 
 /** One of CometD's clients; `confirms` with its extension for that. */
-async function cometd(url, transport, confirms, channels, onEvent) {
+async function cometd(url, transport, confirms, channels, onEvent, onAnswer = () => {}) {
   const client = new comet.CometD();
   client.unregisterTransports();
-  const Transport = transport === "websocket" ? comet.WebSocketTransport : comet.LongPollingTransport;
-  client.registerTransport(transport, new Transport());
+  client.registerTransport(transport, new TRANSPORTS[transport]());
   if (confirms) client.registerExtension("ack", new comet.AckExtension());
   client.configure({ url, logLevel: "error", backoffIncrement: 100, maxBackoff: 1000 });
   let handshakes = 0;
   client.addListener("/meta/handshake", ({ successful }) => { handshakes += successful; });
+  client.addListener("/meta/connect", ({ successful }) => successful && onAnswer());
   const [reply] = await new Promise((resolve) => client.handshake((...it) => resolve(it)));
   assert.ok(reply.successful, JSON.stringify(reply));
   for (const [index, channel] of channels.entries()) {
@@ -63,6 +86,7 @@ async function cometd(url, transport, confirms, channels, onEvent) {
     assert.ok(reply.successful, `${channel}: ${reply.error}`);
   }
   return {
+    client,
     handshakes: () => handshakes,
     close: () => new Promise((resolve) => client.disconnect(resolve)),
   };
@@ -79,7 +103,7 @@ async function faye_(url, transport, channels, onEvent) {
     },
   });
   for (const [index, channel] of channels.entries()) await client.subscribe(channel, index ? () => {} : onEvent);
-  return { handshakes: () => handshakes, close: () => client.disconnect() };
+  return { client, handshakes: () => handshakes, close: () => client.disconnect() };
 }
 
 /** CometD's clients in Java: one process for all of them. */
@@ -96,12 +120,13 @@ const java = {
       this.clients[index][word](JSON.parse(first), second === "true");
     });
   },
-  async open(url, transport, confirms, channels, onEvent) {
+  async open(url, transport, confirms, channels, onEvent, onAnswer) {
     if (!this.process) this.start();
     let [handshakes, subscribed] = [0, 0];
     const index = this.clients.push({
       handshake(successful) { handshakes += successful; },
       subscribed(successful) { subscribed += successful; },
+      answer(successful) { if (successful) onAnswer(); },
       event(n, repeat) { onEvent({ n }, { halley: { repeat } }); },
     }) - 1;
     this.process.stdin.write(`${[index, url, transport, confirms, ...channels].join(" ")}\n`);
@@ -119,6 +144,7 @@ const java = {
 const KINDS = {
   "cometd, long polls, confirms": [(...more) => cometd(...more), "long-polling", true],
   "cometd, websocket, confirms": [(...more) => cometd(...more), "websocket", true],
+  "cometd, scripts, confirms": [(...more) => cometd(...more), "callback-polling", true],
   "cometd, long polls": [(...more) => cometd(...more), "long-polling", false],
   "cometd, websocket": [(...more) => cometd(...more), "websocket", false],
   "faye, long polls": [(url, transport, _, ...more) => faye_(url, transport, ...more), "long-polling", true],
@@ -127,24 +153,31 @@ const KINDS = {
     "java, long polls, confirms": [(...more) => java.open(...more), "long-polling", true],
     "java, websocket, confirms": [(...more) => java.open(...more), "websocket", true],
     "java, long polls": [(...more) => java.open(...more), "long-polling", false],
+    "java, websocket": [(...more) => java.open(...more), "websocket", false],
   },
 };
 if (!existsSync(java.folder)) console.log("SKIPPED CometD's clients in Java: their packages are not installed");
 
-const nodes = await cluster(3, together ? { HALLEY_STREAMS_TOGETHER_FROM: together } : {});
+const nodes = await cluster(3, together ? { HALLEY_STREAMS_TOGETHER_FROM: together } : {}, 1);
 await nodes.whole();
+const { say, publish: tell } = speaking(() => nodes);
+for (const _ of nodes.urls) await say(COMETD);
 const { url, close } = await balancer(nodes.nodes);
 const channel = `/bayeux-test/${process.pid}`;
 const all = [];
 for (const [name, [open, transport, exactly]] of Object.entries(KINDS)) {
   for (let index = 0; index < (name.includes(only) ? count : 0); index += 1) {
-    const client = { name: `${name} ${index}`, exactly, got: [], again: 0 };
+    const client = { name: `${name} ${index}`, exactly, got: [], again: 0, batch: [], last: [], older: [] };
     all.push(client);
     // One by its name, the others by patterns that overlap: both clients tell every handler that matches.
     const channels = index % 2 ? [channel] : ["/bayeux-test/*", "/bayeux-test/**"];
     client.opening = open(url, transport, exactly, channels, ({ n }, ext) => {
-      if (ext && ext.halley && ext.halley.repeat && client.got.includes(n)) client.again += 1;
-      else client.got.push(n);
+      client.batch.push(n);
+      if (!ext?.halley?.repeat || !client.got.includes(n)) return void client.got.push(n);
+      client.again += 1;
+      if (!client.last.includes(n)) client.older.push(n);
+    }, () => {
+      if (client.batch.length) client.last = client.batch.splice(0);
     });
   }
 }
@@ -164,8 +197,9 @@ const publish = async (time) => {
   }
 };
 const kill = async () => {
-  for (let killed = 0; killed < seconds / 5 - 1; killed += 1) {
-    await new Promise((resolve) => setTimeout(resolve, 5000));
+  const began = Date.now();
+  for (let killed = 0; killed < nodes.urls.length || killed < seconds / 5; killed += 1) {
+    await new Promise((resolve) => setTimeout(resolve, began + 1000 + 5000 * killed - Date.now()));
     nodes.kill(nodes.urls[killed % nodes.urls.length]);
     await nodes.whole();
   }
@@ -180,18 +214,82 @@ if (together) {
     return members >= sockets;
   }, () => `${sockets} are in cohorts, not ${members}`);
 }
-await Promise.all([publish(seconds), kill()]);
+let kills = true;
+const killing = kill().finally(() => { kills = false; });
+while (kills) await publish(0.2);
+await killing;
+await publish(1);
 const expected = Array.from({ length: published }, (_, n) => n);
 for (const client of all) {
   const missing = () => expected.filter((n) => !client.got.includes(n));
   await until(() => !missing().length, () => `${client.name} lacks ${missing()}`);
   assert.deepEqual(client.got, expected, client.name);
   if (client.exactly) assert.equal(client.again, 0, `${client.name}: none comes twice`);
+  assert.deepEqual(client.older, [], `${client.name}: only its last batch comes twice`);
   assert.equal(client.connection.handshakes(), 1, `${client.name}: handshakes`);
 }
 const again = all.reduce((sum, { again: more }) => sum + more, 0);
 console.log(`${all.length} clients got ${published} events each; ${again} of all came once more, marked`);
 await Promise.all(all.map(({ connection }) => connection.close()));
+for (const transport of Object.keys(TRANSPORTS)) await cometdSaysTheRest(transport);
+for (const transport of ["websocket", "long-polling"]) await fayeSaysTheRest(transport);
 close();
 await nodes.stop();
 process.exit();
+
+/** An extension by which no node knows the session that a client has now, as after a long absence. */
+function forgetting() {
+  let forgotten;
+  return (message) => {
+    forgotten ??= message.clientId;
+    return message.clientId === forgotten ? { ...message, clientId: "forgotten" } : message;
+  };
+}
+
+/** It publishes, unsubscribes and asks for the time; when its session is gone it shakes hands again, once. */
+async function cometdSaysTheRest(transport) {
+  const [gone, stays, got] = [`/rest/${transport}/gone`, `/rest/${transport}/stays`, []];
+  const { client, handshakes, close: leave } = await cometd(url, transport, true, [stays], (data) => got.push(data));
+  const done = (ask) => new Promise(ask).then((reply) => assert.ok(reply.successful, `${transport}: ${JSON.stringify(reply)}`));
+  const clocks = new comet.TimeSyncExtension();
+  client.registerExtension("timesync", clocks);
+  const heard = [];
+  let times = 0;
+  client.addListener("/meta/*", ({ ext }) => { times += Boolean(ext?.timesync?.ts); });
+  client.registerExtension("heard", { incoming({ channel, data }) { if (channel === gone && data) heard.push(data); } });
+  let subscription;
+  await done((told) => { subscription = client.subscribe(gone, () => {}, told); });
+  await done((told) => client.batch(() => [1, 2].forEach((n) => client.publish(gone, n, told))));
+  await until(() => heard.length === 2, () => `${transport} hears its own, not ${heard}`);
+  await done((told) => client.unsubscribe(subscription, told));
+  await done((told) => client.publish(gone, 3, told));
+  await done((told) => client.publish(stays, 4, told));
+  await until(() => got.length, () => `${transport} hears what stays`);
+  assert.deepEqual([heard, got], [[1, 2], [4]], transport);
+  assert.ok(times > 0 && Math.abs(clocks.getTimeOffset()) < 60_000, transport);
+  client.registerExtension("forgetting", { outgoing: forgetting() });
+  await tell(stays, 5);
+  await until(() => handshakes() > 1, () => `${transport} shakes hands again`);
+  await done((told) => client.subscribe(stays, ({ data }) => got.push(data), told));
+  await tell(stays, 6);
+  await until(() => got.includes(6), () => `${transport} hears again`);
+  assert.equal(handshakes(), 2, transport);
+  await leave();
+}
+
+async function fayeSaysTheRest(transport) {
+  const [channel, got] = [`/rest/faye/${transport}`, []];
+  const { client, handshakes, close: leave } = await faye_(url, transport, [channel], (data) => got.push(data));
+  await Promise.all([1, 2].map((n) => client.publish(channel, n)));
+  await until(() => got.length === 2, () => `${transport} hears its own, not ${got}`);
+  assert.deepEqual(got, [1, 2]);
+  const forget = forgetting();
+  client.addExtension({ outgoing: (message, done) => done(Object.assign(message, forget(message))) });
+  // It subscribes again by itself.
+  await until(async () => {
+    await tell(channel, handshakes());
+    return got.slice(2).includes(2);
+  }, () => `${transport} hears again, after ${handshakes()} handshakes`);
+  assert.equal(handshakes(), 2, transport);
+  await leave();
+}

@@ -17,12 +17,12 @@ export async function until(condition, what) {
   return assert.fail(`not within ${PATIENCE} ms: ${what()}`);
 }
 
-/** The cluster, with these variables of settings; undefined when the environment names none. */
-export async function cluster(nodes = 3, settings = {}) {
+/** The cluster, with these variables of settings and so many edges; undefined when the environment names none. */
+export async function cluster(nodes = 3, settings = {}, edges = 0) {
   const { HALLEY_NODES, HALLEY_BINARY, HALLEY_BASE_PORT = "21200" } = process.env;
   if (HALLEY_NODES) return { urls: HALLEY_NODES.split(","), stop() {} };
   if (!HALLEY_BINARY) return undefined;
-  const given = ["dev", "--nodes", String(nodes), "--base-port", HALLEY_BASE_PORT, "--output", "json", "--restart-after-ms", "500"];
+  const given = ["dev", "--nodes", String(nodes), "--edges", String(edges), "--base-port", HALLEY_BASE_PORT, "--output", "json", "--restart-after-ms", "500"];
   // The names of the tests' own variables are no settings, which the program refuses.
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("HALLEY_")));
   const dev = spawn(HALLEY_BINARY, given, { env: { ...env, ...settings }, stdio: ["ignore", "pipe", "inherit"] });

@@ -7,57 +7,20 @@ import { once } from "node:events";
 import { createRequire } from "node:module";
 import { after, before, test } from "node:test";
 import { cluster, until } from "./cluster.mjs";
+import { COMETD, HANDSHAKE, connect, events, now, speaking } from "./speaking.mjs";
 
 const { WebSocket } = createRequire(`${process.env.HALLEY_TEST_CLIENTS}/`)("ws");
-const HANDSHAKE = { channel: "/meta/handshake", version: "1.0", supportedConnectionTypes: ["long-polling"] };
-/** What CometD's clients say and Faye's do not. */
-const COMETD = { ...HANDSHAKE, minimumVersion: "1.0" };
 
 let nodes;
-let asked = 0;
-let said = 0;
+const { say, open, publish, hear, wait } = speaking(() => nodes);
 before(async () => {
   nodes = await cluster();
   await nodes.whole();
 });
 after(() => nodes.stop());
 
-/** Asks a node, by default the next one; its answers, once one will give any. */
-async function say(message, node = asked++) {
-  said += 1;
-  const body = JSON.stringify([{ id: `${said}`, ...message }]);
-  return until(async () => {
-    const url = `${nodes.urls[node % nodes.urls.length]}/bayeux`;
-    const answer = await fetch(url, { method: "POST", headers: { "Content-Type": "application/json" }, body });
-    return answer.ok && answer.json();
-  }, () => body);
-}
-
-async function open(channel, handshake = COMETD) {
-  const [{ clientId }] = await say(handshake);
-  if (channel) {
-    const [{ successful, error }] = await say({ channel: "/meta/subscribe", clientId, subscription: channel });
-    assert.ok(successful, error);
-  }
-  return clientId;
-}
-
-async function publish(channel, data) {
-  const node = nodes.urls[asked++ % nodes.urls.length];
-  const headers = { "Content-Type": "application/json" };
-  const answer = await fetch(`${node}/v1/publish${channel}`, { method: "POST", headers, body: JSON.stringify(data) });
-  assert.ok(answer.ok, await answer.text());
-}
-
-const connect = (clientId, more) => ({ channel: "/meta/connect", connectionType: "long-polling", clientId, ...more });
-const now = { advice: { timeout: 0 } };
-const events = (answers) => answers.filter(({ data }) => data !== undefined).map(({ data }) => data);
-
 /** Changes of sessions that all nodes have asked the log for, by kind. */
 const changes = () => nodes.sums("halley_session_changes_total", "change");
-
-/** So many requests for events wait. */
-const wait = (count) => until(async () => (await nodes.connections()).bayeux === count, () => `${count} wait`);
 
 test("neither handshakes nor deliveries to clients that confirm are written to the log", async () => {
   const idle = await open();
@@ -126,16 +89,10 @@ test("a publish that is sent again, to another node, is one event", async () => 
     assert.ok(successful);
   }
   await publish("/sessions/again", "last");
-  const [got, ext] = [[], { ack: 0 }];
-  while (!got.includes("last")) {
-    const answers = await say(connect(reader, { ext }));
-    got.push(...events(answers));
-    ext.ack = answers.at(-1).ext.ack;
-  }
-  assert.deepEqual(got, ["once", "last"]);
+  assert.deepEqual(events(await hear(reader, "last")), ["once", "last"]);
 });
 
-test("a session goes on over another transport, after its node has died", async () => {
+test("a session goes on over another transport, each time after its node has died", async () => {
   const channel = "/sessions/moves";
   const client = await open(channel, { ...COMETD, ext: { ack: true } });
   const text = (ext) => JSON.stringify([{ id: "1", ...connect(client, { ext }) }]);
@@ -162,7 +119,7 @@ test("a session goes on over another transport, after its node has died", async 
     assert.equal(answers.at(-1).successful, true, JSON.stringify(answers));
     got = got.concat(events(answers));
     ext = answers.at(-1).ext;
-    if (step === 2) {
+    if (step < by.length) {
       nodes.kill(url);
       await nodes.whole();
     }

@@ -39,6 +39,8 @@ public final class Clients {
     if (Boolean.parseBoolean(line[3])) client.addExtension(new AckExtension());
     client.getChannel(Channel.META_HANDSHAKE).addListener((org.cometd.bayeux.client.ClientSessionChannel.MessageListener)
         (channel, message) -> say(number, "handshake", message.isSuccessful()));
+    client.getChannel(Channel.META_CONNECT).addListener((org.cometd.bayeux.client.ClientSessionChannel.MessageListener)
+        (channel, message) -> say(number, "answer", message.isSuccessful()));
     client.handshake(reply -> {
       for (int index = 4; index < line.length; index += 1) {
         boolean isFirst = index == 4;
