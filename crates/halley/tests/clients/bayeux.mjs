@@ -47,6 +47,9 @@ const TRANSPORTS = {
   "callback-polling": comet.CallbackPollingTransport,
 };
 
+/** The next answer with one of these texts is lost, with its connection. */
+const losing = new Set();
+
 /** Each connection goes to the next node that takes it. */
 async function balancer(nodes) {
   let next = 0;
@@ -56,7 +59,13 @@ async function balancer(nodes) {
       const [host, port] = nodes[next++ % nodes.length].http.split(":");
       const upstream = connect(Number(port), host);
       upstream.once("connect", () => {
-        client.pipe(upstream).pipe(client);
+        client.pipe(upstream);
+        upstream.on("data", (bytes) => {
+          const isLost = [...losing].some((text) => bytes.includes(text) && losing.delete(text));
+          if (isLost) client.destroy();
+          else client.write(bytes);
+        });
+        upstream.once("end", () => client.end());
         upstream.once("close", () => client.destroy());
         client.once("close", () => upstream.destroy());
       });
@@ -277,12 +286,23 @@ async function cometdSaysTheRest(transport) {
   await leave();
 }
 
+/** It publishes, also again where an answer is lost; when its session is gone it shakes hands again, once. */
 async function fayeSaysTheRest(transport) {
   const [channel, got] = [`/rest/faye/${transport}`, []];
   const { client, handshakes, close: leave } = await faye_(url, transport, [channel], (data) => got.push(data));
   await Promise.all([1, 2].map((n) => client.publish(channel, n)));
   await until(() => got.length === 2, () => `${transport} hears its own, not ${got}`);
   assert.deepEqual(got, [1, 2]);
+  const twice = `/rest/once/${transport}`;
+  losing.add(twice);
+  await client.publish(twice, 1);
+  await client.publish(twice, 2);
+  assert.equal(losing.size, 0, "an answer was lost");
+  const stored = await until(async () => {
+    const { events } = await (await fetch(`${nodes.urls[0]}/v1/history${twice}`)).json();
+    return events.at(-1)?.data === 2 && events;
+  }, () => `${twice} is stored`);
+  assert.deepEqual(stored.map(({ data }) => data), [1, 2], transport);
   const forget = forgetting();
   client.addExtension({ outgoing: (message, done) => done(Object.assign(message, forget(message))) });
   // It subscribes again by itself.
