@@ -15,6 +15,7 @@ mod heads;
 mod limits;
 mod name;
 mod numbers;
+mod publishing;
 mod reading;
 mod recalling;
 mod replay;

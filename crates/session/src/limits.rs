@@ -8,6 +8,8 @@ pub(crate) const CHANGE_TIME: Duration = Duration::from_secs(8);
 pub(crate) const READ_TIME: Duration = Duration::from_secs(2);
 /// For how long a publish waits to learn whether its session is over.
 pub(crate) const GLANCE_TIME: Duration = Duration::from_millis(500);
+/// For how long a session that has ended may still publish, in milliseconds.
+pub(crate) const PARTING_MS: u64 = 10_000;
 /// For how long whoever subscribes waits for a shard's next leader, and one question more: CometD's clients wait for 10 s.
 pub(crate) const LEADER_TIME: Duration = Duration::from_secs(4);
 /// How often at most it is looked for changes of the sessions that somebody waits for.

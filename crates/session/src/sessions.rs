@@ -25,7 +25,7 @@ use crate::{
     changes::Changes,
     cohort::alone::Alone,
     heads::Heads,
-    limits::{AGAIN, GLANCE_TIME, LEADER_TIME, READ_TIME, STARTED_WITHIN, WATCH_EVERY},
+    limits::{AGAIN, LEADER_TIME, READ_TIME, STARTED_WITHIN, WATCH_EVERY},
     numbers::Numbers,
     seats::Seats,
 };
@@ -359,42 +359,28 @@ impl Sessions {
     /// What is remembered of a session that may still be one; nothing where it is young and has asked for nothing.
     pub(crate) async fn present(&self, name: &Name) -> Result<Option<Arc<Session>>, Refused> {
         let kept = self.kept(name.id)?;
-        let mut record = self.read_record(&kept, name.id, Revision::ZERO).await?;
-        if record.session.is_none() {
-            // This copy may not have got it yet.
-            let head = self.head(&kept).await?;
-            record = self.read_record(&kept, name.id, head).await?;
-        }
-        match &record.session {
+        let record = self.read_record(&kept, name.id, Revision::ZERO).await?;
+        match self.confirmed(&kept, name, record).await?.session {
             Some(session) if session.ended => Err(Refused::Unknown),
-            None if self.is_old(name) => Err(Refused::Unknown),
-            _ => Ok(record.session),
+            session => Ok(session),
         }
     }
 
-    /// Takes a message that asks nothing of its session for a sign of life. Where the log does not answer soon, it may go on.
-    ///
-    /// # Errors
-    /// [`Refused::Unknown`] where this node knows that the session is over.
-    pub async fn go_on(&self, name: &Name) -> Result<(), Refused> {
-        let looking = async {
-            let kept = self.kept(name.id)?;
-            let record = self.read_record(&kept, name.id, Revision::ZERO).await?;
-            if record.session.is_none() && self.is_old(name) {
-                return self.present(name).await.map(drop);
-            }
-            if let Some(change) = record.sign_of_life(self.own_age_ms(name))? {
-                kept.changes.tell(name.id, change);
-            }
-            Ok(())
-        };
-        tokio::select! {
-            biased;
-            looked = looking => match looked {
-                Err(Refused::Unknown) => looked,
-                _ => Ok(()),
-            },
-            () = self.0.env.clock.sleep(GLANCE_TIME) => Ok(()),
+    /// What this copy has of a session; where that is nothing, what the leader has.
+    pub(crate) async fn confirmed(
+        &self,
+        kept: &Kept,
+        name: &Name,
+        mut record: Record,
+    ) -> Result<Record, Refused> {
+        if record.session.is_none() {
+            // This copy may not have got it yet.
+            let head = self.head(kept).await?;
+            record = self.read_record(kept, name.id, head).await?;
+        }
+        match record.session.is_none() && self.is_old(name) {
+            true => Err(Refused::Unknown),
+            false => Ok(record),
         }
     }
 

@@ -40,7 +40,10 @@ fn nodes(shards: u16) -> Nodes {
 }
 
 fn nodes_with(shards: u16, settings: Settings) -> Nodes {
-    let env = Env::system();
+    nodes_on(&Env::system(), shards, settings)
+}
+
+fn nodes_on(env: &Env, shards: u16, settings: Settings) -> Nodes {
     let config = MemoryConfig {
         cluster: ClusterId::new(7),
         shards: ShardCount::new(shards).expect("a count"),

@@ -298,11 +298,6 @@ async function fayeSaysTheRest(transport) {
   await client.publish(twice, 1);
   await client.publish(twice, 2);
   assert.equal(losing.size, 0, "an answer was lost");
-  const stored = await until(async () => {
-    const { events } = await (await fetch(`${nodes.urls[0]}/v1/history${twice}`)).json();
-    return events.at(-1)?.data === 2 && events;
-  }, () => `${twice} is stored`);
-  assert.deepEqual(stored.map(({ data }) => data), [1, 2], transport);
   const forget = forgetting();
   client.addExtension({ outgoing: (message, done) => done(Object.assign(message, forget(message))) });
   // It subscribes again by itself.
@@ -311,5 +306,12 @@ async function fayeSaysTheRest(transport) {
     return got.slice(2).includes(2);
   }, () => `${transport} hears again, after ${handshakes()} handshakes`);
   assert.equal(handshakes(), 2, transport);
+  // It sends these two the other way round.
+  client.publish(twice, 3);
   await leave();
+  const stored = await until(async () => {
+    const { events } = await (await fetch(`${nodes.urls[0]}/v1/history${twice}`)).json();
+    return events.at(-1)?.data === 3 && events;
+  }, () => `the last of ${twice} is stored`);
+  assert.deepEqual(stored.map(({ data }) => data), [1, 2, 3], transport);
 }

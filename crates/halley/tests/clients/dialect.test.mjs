@@ -13,6 +13,8 @@ const ADVICE = { reconnect: "retry", interval: 0, timeout: TIMEOUT_SECONDS * 100
 const UNKNOWN = "402::session_unknown";
 
 let nodes;
+/** A session that has ended before the first test. */
+let ended;
 const { next, say, open, publish, hear, wait } = speaking(() => nodes);
 before(async () => {
   nodes = await cluster(3, {
@@ -22,6 +24,8 @@ before(async () => {
   }, 1);
   await nodes.whole();
   for (const _ of nodes.urls) await say(COMETD);
+  ended = await open();
+  await say({ channel: "/meta/disconnect", clientId: ended });
 });
 after(() => nodes.stop());
 
@@ -115,16 +119,23 @@ everywhere("channels of services are agreed to, also beside others, and nothing 
   assert.deepEqual(events(await hear(clientId, 2)), [2]);
 });
 
-test("a request for events waits as long as client and node say, and holds up no other", () => Promise.all(nodes.urls.map(async (_, node) => {
+test("a request for events waits as long as client and node say", () => Promise.all(nodes.urls.map(async (_, node) => {
   const clientId = await open(`/waiting/${node}`, CONFIRMS);
   const [first] = await say(connect(clientId, now), node);
   assert.deepEqual([first.successful, first.advice], [true, ADVICE]);
   const began = Date.now();
-  const waits = say(connect(clientId, { ext: first.ext, advice: { timeout: 600_000 } }), node);
-  assert.deepEqual(errors(await say({ channel: "/waiting/other", clientId, data: 1 }, node)), [""]);
-  assert.deepEqual(events(await waits), []);
+  assert.deepEqual(events(await say(connect(clientId, { ext: first.ext, advice: { timeout: 600_000 } }), node)), []);
   assert.ok(Date.now() - began >= ADVICE.timeout - 100, "it was kept waiting");
 })));
+
+everywhere("a request that waits holds up no other", async (node) => {
+  const channel = `/waiting/own/${node}`;
+  const clientId = await open(channel, CONFIRMS);
+  const waits = say(connect(clientId), node);
+  await wait(1);
+  assert.deepEqual(errors(await say({ channel, clientId, data: 1 }, node)), [""]);
+  assert.deepEqual(events(await waits), [1]);
+});
 
 everywhere("a newer request takes the place of the one that waits, and a disconnect ends both", async (node) => {
   const clientId = await open(`/ending/${node}`, CONFIRMS);
@@ -138,9 +149,16 @@ everywhere("a newer request takes the place of the one that waits, and a disconn
   assert.deepEqual([last.successful, last.advice.reconnect], [true, "none"]);
   const [over] = await say(connect(clientId), node);
   assert.deepEqual([over.error, over.advice], [UNKNOWN, { ...ADVICE, reconnect: "handshake" }]);
-  const publishing = { channel: "/ending/other", clientId, data: 1 };
-  const others = await say([subscribe(clientId, "/a"), publishing, publishing], node);
-  assert.deepEqual(others.map(({ error, advice }) => [error, advice]), Array(3).fill([UNKNOWN, undefined]));
+  const [other] = await say(subscribe(clientId, "/a"), node);
+  assert.deepEqual([other.error, other.advice], [UNKNOWN, undefined]);
+});
+
+test("a session that has ended publishes no more, once what it said before has had time to come", async () => {
+  const publishing = { channel: "/ending/other", clientId: ended, data: 1 };
+  for (const node of nodes.urls.keys()) {
+    const isRefused = async () => errors(await say([publishing, publishing], node)).every((error) => error === UNKNOWN);
+    await until(isRefused, () => `node ${node} refuses it`);
+  }
 });
 
 everywhere("of two pages of one browser one waits", async (node) => {

@@ -65,7 +65,7 @@ test("a later token of the same subject takes its place, and one of another is r
 });
 
 test("a session reads until its token ends, and beyond that with a later one", async () => {
-  const [renews, ends] = [shows("anna", ["/a"], 8), shows("anna", ["/a"], 8)];
+  const [renews, ends] = [shows("anna", ["/a"], 15), shows("anna", ["/a"], 15)];
   const clients = [await open("/a", { ...CONFIRMS, ...renews }), await open("/a", { ...CONFIRMS, ...ends })];
   const asks = async (clientId, more) => (await say(connect(clientId, { ...now, ...more }))).at(-1);
   assert.ok((await asks(clients[0], shows("anna", ["/a"]))).successful);
@@ -77,12 +77,18 @@ test("a session reads until its token ends, and beyond that with a later one", a
   for (const _ of nodes.urls) assert.ok((await asks(clients[0])).successful);
 });
 
+test("what comes just behind a disconnect is judged by the session's token, as Faye's clients send it so", async () => {
+  const clientId = await open(undefined, { ...CONFIRMS, ...shows("anna", ["/last"]) });
+  const answers = await say(["/meta/disconnect", "/last", "/other"].map((channel) => ({ channel, clientId, data: 1 })));
+  assert.deepEqual(answers.map(({ error = "" }) => error), ["", "", "403:/other:forbidden"]);
+});
+
 test("a client begins as many sessions as its quota says, and is told when to come back", async () => {
   const answers = (await Promise.all(Array.from({ length: 2 * SESSIONS }, () => say(CONFIRMS, 0)))).flat();
   const refused = answers.filter(({ successful }) => !successful);
-  assert.ok(refused.length >= SESSIONS / 2 && refused.length < answers.length, `${refused.length} are refused`);
+  assert.ok(refused.length >= SESSIONS / 2 && refused.length <= 1.5 * SESSIONS, `${refused.length} are refused`);
   for (const { error, advice } of refused) {
-    assert.deepEqual([error, advice.reconnect, advice.interval > 0], ["429::rate_limited", "retry", true]);
+    assert.deepEqual([error, advice.reconnect, advice.interval > 0], ["429::rate_limited", "handshake", true]);
   }
   assert.ok((await say(CONFIRMS, 1))[0].successful, "each node counts by itself");
 });

@@ -242,9 +242,9 @@ async fn clients_of_bayeux_have_the_same_quotas() {
         async |message: serde_json::Value| node.post("/bayeux", "", &message.to_string()).await;
     let client = post(json!({"channel": "/meta/handshake"})).await.json()[0]["clientId"].clone();
     let publish = |channel| json!({"channel": channel, "clientId": client, "data": 1});
-    let told = post(json!([publish("/a"), publish("/b")])).await.json();
-    assert_eq!(told[0]["successful"], true, "{told}");
-    assert_eq!(told[1]["error"], "429:/b:rate_limited");
+    assert_eq!(post(publish("/a")).await.json()[0]["successful"], true);
+    let told = post(publish("/b")).await.json();
+    assert_eq!(told[0]["error"], "429:/b:rate_limited");
     post(json!({"channel": "/meta/subscribe", "clientId": client, "subscription": "/a"})).await;
     let mut stream = Stream::open(&node, "/v1/sse/a", "").await;
     stream.block().await.expect("an opening");

@@ -1,29 +1,56 @@
 //! Sessions whose clients publish, and ask for no events.
 
+use halley_env::{BoxFuture, Clock};
 use halley_shard::limits::SESSION_MS;
 
 use super::*;
 
-#[tokio::test(start_paused = true)]
-async fn a_session_goes_on_by_publishing_unless_it_is_over() {
-    let nodes = nodes(2);
-    let [one, other] = &nodes.each;
-    let aged = async |tenths: u64| {
-        let name = nodes.open(false).await;
-        let age_s = u32::try_from(SESSION_MS / 10_000 * tenths).expect("minutes");
-        let born_s = name.born_s - age_s;
-        Name { born_s, ..name }
-    };
-    for (tenths, is_remembered) in [(0, false), (6, true)] {
-        let name = aged(tenths).await;
-        assert_eq!(one.go_on(&name).await, Ok(()));
-        settle().await;
-        let record = other.present(&name).await.expect("it is there");
-        assert_eq!(record.is_some(), is_remembered, "{tenths}");
-        other.end(&name).await.expect("it ends");
-        assert_eq!(one.go_on(&name).await, Err(Refused::Unknown));
+/// One whose calendar follows the time of a test.
+#[derive(Debug)]
+struct Following(Arc<dyn Clock>);
+
+impl Clock for Following {
+    fn monotonic(&self) -> Duration {
+        self.0.monotonic()
     }
-    assert_eq!(one.go_on(&aged(11).await).await, Err(Refused::Unknown));
+
+    fn wall_ms(&self) -> u64 {
+        1_800_000_000_000 + u64::try_from(self.monotonic().as_millis()).expect("minutes")
+    }
+
+    fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
+        self.0.sleep(duration)
+    }
+}
+
+/// Whether a session may publish, by both ways of asking.
+async fn may(node: &Sessions, name: &Name) -> bool {
+    let may = node.may_publish(name).await;
+    assert_eq!(node.publisher(name).await.is_ok(), may);
+    may
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_goes_on_by_publishing_until_it_is_over() {
+    let system = Env::system();
+    let clock = Arc::new(Following(Arc::clone(&system.clock)));
+    let nodes = nodes_on(&Env { clock, ..system }, 2, Settings::default());
+    let [one, other] = &nodes.each;
+    let (busy, silent) = (nodes.open(false).await, nodes.open(false).await);
+    let pass = |ms| tokio::time::sleep(Duration::from_millis(ms));
+    assert!(one.may_publish(&busy).await);
+    settle().await;
+    assert_eq!(other.present(&busy).await, Ok(None), "nothing is written");
+    for _ in 0..8 {
+        pass(SESSION_MS / 3).await;
+        assert!(one.may_publish(&busy).await);
+    }
+    assert!(!may(one, &silent).await);
+    other.end(&busy).await.expect("it ends");
+    pass(5_000).await;
+    assert!(may(one, &busy).await, "what was said before may come later");
+    pass(20_000).await;
+    assert!(!may(one, &busy).await);
 }
 
 #[tokio::test(start_paused = true)]
@@ -32,6 +59,6 @@ async fn a_publish_does_not_wait_long_for_a_log_that_is_far_away() {
     let name = nodes.each[1].open(Habits::default()).await.expect("a name");
     let name = nodes.each[1].find(&name).await.expect("it is known");
     let began = tokio::time::Instant::now();
-    assert_eq!(nodes.each[0].go_on(&name).await, Ok(()));
+    assert!(nodes.each[0].may_publish(&name).await);
     assert!(began.elapsed() < Duration::from_secs(1));
 }

@@ -148,26 +148,24 @@ impl Refusal {
     /// How to go on; clients look for that behind handshakes and requests for events alone.
     fn advice(&self, message: &Message, at: &Circumstances<'_>) -> Option<Advice> {
         let is_handshake = message.channel == HANDSHAKE;
-        let reconnect = match self.rejection() {
-            _ if !is_handshake && !message.is_connect() => return None,
-            None if matches!(self, Self::Session) => Reconnect::Handshake,
-            None => Reconnect::Retry,
-            Some(rejection) if passes(rejection) => Reconnect::Retry,
-            // With another token it may go on.
-            Some(_) if !is_handshake => Reconnect::Handshake,
+        if !is_handshake && !message.is_connect() {
+            return None;
+        }
+        let is_passing = self.rejection().is_some_and(passes);
+        let reconnect = match (&message.asked, self) {
             // Faye's client shakes hands again by itself, unless it is told never to: then it stays silent for good.
-            Some(_) => match message.asked {
-                Asked::Handshake { repeats: true, .. } => Reconnect::Retry,
-                _ => Reconnect::Never,
-            },
+            (Asked::Handshake { repeats: true, .. }, _) | (_, Self::Channel) => Reconnect::Retry,
+            _ if is_handshake && !is_passing => Reconnect::Never,
+            // With another token it may go on; and CometD's clients take `retry` for a word about a session that they have.
+            _ => Reconnect::Handshake,
         };
         let after = self.rejection().and_then(|rejection| rejection.retry_after);
         let after_ms = u64::try_from(after.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
         Some(Advice {
             reconnect,
-            interval_ms: match reconnect {
-                Reconnect::Retry => at.retry_ms.max(after_ms),
-                Reconnect::Handshake | Reconnect::Never => 0,
+            interval_ms: match is_passing || reconnect == Reconnect::Retry {
+                true => at.retry_ms.max(after_ms),
+                false => 0,
             },
             timeout_ms: at.timeout_ms,
             is_one_of_many: false,

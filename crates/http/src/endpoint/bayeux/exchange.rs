@@ -243,15 +243,23 @@ impl Exchange {
         Ok(Told::default())
     }
 
-    /// Whose message it is, in which session, and what that reads.
-    async fn session_of(&self, message: &Message) -> Result<(Who, Name, Reads), Wrong> {
+    /// Who sent a message, and in which session.
+    async fn name_of(&self, message: &Message) -> Result<(Who, Name), Wrong> {
         let who = self.who.clone()?;
         if message.channel.is_empty() {
             return Err(Refusal::Channel.into());
         }
         let name = message.client.as_deref().ok_or(Refusal::Session)?;
-        let name = self.front.sessions().find(name).await?;
-        let (who, reads) = self.who_of(who, &name, message).await?;
+        Ok((who, self.front.sessions().find(name).await?))
+    }
+
+    /// In whose name it counts: its session's, unless it shows a newer token of the same subject. And what that session reads.
+    async fn session_of(&self, message: &Message) -> Result<(Who, Name, Reads), Wrong> {
+        let (who, name) = self.name_of(message).await?;
+        let (who, reads) = match self.front.access().is_open() {
+            true => (who, None),
+            false => Box::pin(self.recall(who, &name, message)).await?,
+        };
         Ok((who, name, reads))
     }
 
@@ -284,20 +292,7 @@ impl Exchange {
         })
     }
 
-    /// In whose name a message counts: its session's. A newer token of the same subject takes the place of the one before.
-    async fn who_of(
-        &self,
-        who: Who,
-        name: &Name,
-        message: &Message,
-    ) -> Result<(Who, Reads), Wrong> {
-        match self.front.access().is_open() {
-            true => Ok((who, None)),
-            false => Box::pin(self.recall(who, name, message)).await,
-        }
-    }
-
-    /// The same where not everybody may do everything.
+    /// In whose name a message counts where not everybody may do everything, and what its session reads.
     async fn recall(
         &self,
         who: Who,

@@ -47,16 +47,21 @@ fn a_refusal_says_how_to_go_on() {
     let publish = json!({"channel": "/a", "data": 1});
     for (message, refusal, expected) in [
         (&cometd, &forbidden, json!(["403::forbidden", "none", 0])),
+        (
+            &faye,
+            &limited,
+            json!(["429::rate_limited", "retry", 6_000]),
+        ),
         (&faye, &forbidden, json!(["403::forbidden", "retry", 700])),
         (
             &cometd,
             &leaderless,
-            json!(["503::no_leader", "retry", 700]),
+            json!(["503::no_leader", "handshake", 700]),
         ),
         (
             &cometd,
             &limited,
-            json!(["429::rate_limited", "retry", 6_000]),
+            json!(["429::rate_limited", "handshake", 6_000]),
         ),
         (
             &connect,

@@ -4,11 +4,11 @@ use halley_auth::Who;
 use halley_session::Name;
 use halley_wire::{
     Code,
-    bayeux::{Message, Publishes, Told},
+    bayeux::{Message, Publishes, Refusal, Told},
     publish::PublishForm,
 };
 
-use super::{Exchange, Wrong};
+use super::{Exchange, Wrong, caller_of};
 use crate::endpoint::publish;
 
 impl Exchange {
@@ -68,8 +68,15 @@ impl Exchange {
 
     /// Who publishes, and in which session.
     async fn publisher_of(&self, message: &Message) -> Result<(Who, Name), Wrong> {
-        let (who, name, _) = self.session_of(message).await?;
-        self.front.sessions().go_on(&name).await?;
+        let (mut who, name) = self.name_of(message).await?;
+        let sessions = self.front.sessions();
+        if !self.front.access().is_open() {
+            let told = sessions.publisher(&name).await?;
+            who.caller = caller_of(&self.front, &name, &told, &self.shown(message)?).await?;
+        } else if !sessions.may_publish(&name).await && !name.habits.repeats {
+            // Faye's client keeps what it could not send, however long it was away, under the name that it had.
+            return Err(Refusal::Session.into());
+        }
         Ok((who, name))
     }
 }
