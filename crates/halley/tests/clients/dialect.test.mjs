@@ -41,7 +41,8 @@ everywhere("a message comes as a list, an object, a form or the address of a scr
   const url = `${next(node)}/bayeux`;
   const [one, list] = [JSON.stringify(COMETD), JSON.stringify([COMETD])];
   const form = `message=${encodeURIComponent(list)}`;
-  for (const [type, body] of [["application/json;charset=UTF-8", list], ["text/json", one], ["application/x-www-form-urlencoded", form]]) {
+  const FORM = "application/x-www-form-urlencoded";
+  for (const [type, body] of [["application/json;charset=UTF-8", list], ["text/json", one], [FORM, form], [FORM, ` ${list}`]]) {
     const answer = await fetch(url, { method: "POST", headers: { "Content-Type": type }, body });
     assert.match(answer.headers.get("content-type"), /^application\/json/);
     assert.equal((await answer.json())[0].successful, true, type);

@@ -66,8 +66,10 @@ pub(crate) async fn bayeux(
                 let given = given.as_bytes();
                 given.len() >= form.len() && given[..form.len()].eq_ignore_ascii_case(form)
             });
+            // Unless it is told otherwise, curl calls JSON a form.
+            let is_json = matches!(body.trim_ascii_start().first(), Some(b'[' | b'{'));
             // From pages of other origins Faye's client sends a form as plain text. No JSON begins so.
-            let mut messages = match is_form || body.starts_with(b"message=") {
+            let mut messages = match is_form && !is_json || body.starts_with(b"message=") {
                 true => in_pairs(&body, limits)?,
                 false => bayeux::parse(&body, limits)?,
             };
