@@ -69,7 +69,8 @@ pub enum Asked {
         types: Option<Vec<String>>,
         /// Its client confirms what it gets.
         acks: bool,
-        /// Its client sends again what has no answer: Faye's, which do not say by which version they could also speak.
+        /// Its client sends again what has no answer: Faye's, which do not say by which version they could also speak. Nor
+        /// does CometD's in Java, which counts as one of them.
         repeats: bool,
         /// Its client wants to know offsets, as Salesforce's do.
         replays: bool,

@@ -66,6 +66,15 @@ pub(super) fn passes(rejection: &Rejection) -> bool {
     )
 }
 
+/// Whether it is the handshake of Faye's client. That of CometD's in Java differs only in naming no types but two.
+fn is_fayes(message: &Message) -> bool {
+    let Asked::Handshake { types, repeats, .. } = &message.asked else {
+        return false;
+    };
+    let is_javas = |name: &String| matches!(name.as_str(), "websocket" | "long-polling");
+    *repeats && !types.as_ref().is_some_and(|all| all.iter().all(is_javas))
+}
+
 impl Answers {
     /// Adds what `message` came to.
     ///
@@ -152,9 +161,10 @@ impl Refusal {
             return None;
         }
         let is_passing = self.rejection().is_some_and(passes);
-        let reconnect = match (&message.asked, self) {
+        let reconnect = match self {
             // Faye's client shakes hands again by itself, unless it is told never to: then it stays silent for good.
-            (Asked::Handshake { repeats: true, .. }, _) | (_, Self::Channel) => Reconnect::Retry,
+            _ if is_fayes(message) => Reconnect::Retry,
+            Self::Channel => Reconnect::Retry,
             _ if is_handshake && !is_passing => Reconnect::Never,
             // With another token it may go on; and CometD's clients take `retry` for a word about a session that they have.
             _ => Reconnect::Handshake,

@@ -40,7 +40,10 @@ fn a_refusal_says_how_to_go_on() {
         retry_after: Some(Duration::from_secs(6)),
         ..Rejection::new(Code::RateLimited, "why")
     });
-    let faye = json!({"channel": "/meta/handshake"});
+    let by =
+        |types: &[&str]| json!({"channel": "/meta/handshake", "supportedConnectionTypes": types});
+    let faye = by(&["in-process", "websocket", "long-polling"]);
+    let java = by(&["long-polling"]);
     let cometd = json!({"channel": "/meta/handshake", "minimumVersion": "1.0"});
     let connect = json!({"channel": "/meta/connect"});
     let subscribe = json!({"channel": "/meta/subscribe", "subscription": ["/a", "/b"]});
@@ -51,6 +54,12 @@ fn a_refusal_says_how_to_go_on() {
             &faye,
             &limited,
             json!(["429::rate_limited", "retry", 6_000]),
+        ),
+        (&java, &forbidden, json!(["403::forbidden", "none", 0])),
+        (
+            &java,
+            &leaderless,
+            json!(["503::no_leader", "handshake", 700]),
         ),
         (&faye, &forbidden, json!(["403::forbidden", "retry", 700])),
         (
