@@ -9,7 +9,7 @@ use crate::{
     crowd::{Crowd, Shape},
     options::Options,
     sides::Side,
-    sitting::{Sitting, Turn, figures},
+    sitting::{Meter, Sitting, Turn, figures},
     table::{self, thousands},
     targets::{Measured, judge},
 };
@@ -18,6 +18,9 @@ use crate::{
 const USERS: u32 = 1_000;
 /// How long a Java program is given to compile what it does often.
 const WARM: Duration = Duration::from_secs(40);
+/// For so long the servers have taken less than a tenth of their core before a turn begins, unless that was looked for so often.
+const QUIET: Duration = Duration::from_millis(250);
+const QUIET_LOOKS: u32 = 20;
 
 /// A cluster serves sessions a moment after it is there.
 fn is_ready(side: &Side) -> io::Result<()> {
@@ -124,6 +127,25 @@ fn gather(side: &Side, name: &'static str, readers: u32) -> io::Result<(Sitting,
     Ok((sitting, side.process.settled_memory()?.proportional))
 }
 
+/// Takes turns as [`take_turns`] does, each once the servers are done with the one before: they share a core, and after its last
+/// delivery a server still has the next requests to read, and its garbage to collect.
+fn take_quiet_turns(
+    rounds: usize,
+    sides: &[Side],
+    mut turn: impl FnMut(usize) -> io::Result<Turn>,
+) -> io::Result<Vec<Vec<Turn>>> {
+    take_turns(rounds, sides.len(), |side| {
+        for _ in 0..QUIET_LOOKS {
+            let servers = Meter::start(sides.iter().map(|side| side.process))?;
+            Moment::now().after(QUIET).wait()?;
+            if servers.spent()?.total < QUIET / 10 {
+                break;
+            }
+        }
+        turn(side)
+    })
+}
+
 /// What a reader costs, and a delivery to it.
 fn clients(options: &Options, clients: &str, sides: &[Side]) -> io::Result<Measured> {
     let (mut sittings, mut more, mut bytes) = (Vec::new(), Vec::new(), Vec::new());
@@ -138,20 +160,20 @@ fn clients(options: &Options, clients: &str, sides: &[Side]) -> io::Result<Measu
     }
     let others = thousands(options.readers);
     table::row(&format!("memory each, {others} more"), " B", &bytes);
-    let turns = take_turns(options.pairs, sides.len(), |side| {
+    let turns = take_quiet_turns(options.pairs, sides, |side| {
         more[side].turn(|_, crowd| crowd.closed(1, options.time))
     })?;
     let rate = figures(&turns, Turn::rate);
     table::row(&format!("deliveries/s, {others} {clients}"), "", &rate);
     drop(more);
     let what = format!("{} {clients}", thousands(USERS));
-    let turns = take_turns(options.pairs, sides.len(), |side| {
+    let turns = take_quiet_turns(options.pairs, sides, |side| {
         sittings[side].turn(|_, crowd| crowd.closed(1, options.time))
     })?;
     let cost = figures(&turns, Turn::cost);
     table::row(&format!("CPU a delivery, {what}"), " µs", &cost);
     table::row("… deliveries/s", "", &figures(&turns, Turn::rate));
-    let turns = take_turns(options.few(), sides.len(), |side| {
+    let turns = take_quiet_turns(options.few(), sides, |side| {
         sittings[side].turn(|_, crowd| crowd.open(1.0, options.time * 8))
     })?;
     let share = figures(&turns, |turn| turn.share() * 100.0);

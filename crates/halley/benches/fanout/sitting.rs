@@ -61,15 +61,15 @@ impl Sitting {
 }
 
 /// Processor time of several processes from a moment on.
-struct Meter(Vec<(Process, Cpu)>);
+pub(crate) struct Meter(Vec<(Process, Cpu)>);
 
 impl Meter {
-    fn start(processes: impl Iterator<Item = Process>) -> io::Result<Self> {
+    pub(crate) fn start(processes: impl Iterator<Item = Process>) -> io::Result<Self> {
         let read = |process: Process| Ok((process, process.cpu()?));
         Ok(Self(processes.map(read).collect::<io::Result<_>>()?))
     }
 
-    fn spent(&self) -> io::Result<CpuTime> {
+    pub(crate) fn spent(&self) -> io::Result<CpuTime> {
         let mut all = CpuTime::default();
         for (process, before) in &self.0 {
             let spent = process.cpu()?.since(before);
