@@ -297,11 +297,8 @@ impl Node {
         let hub = Hub::start(log.seam(), env.clone(), following);
         view.guarded(access.clone());
         let rights = access.keep(log.seam());
-        let quotas = Quotas::with_sessions(
-            settings.quotas,
-            settings.sessions_per_minute,
-            Arc::clone(&env.clock),
-        );
+        let sessions = settings.sessions_per_minute;
+        let quotas = Quotas::with_sessions(settings.quotas, sessions, Arc::clone(&env.clock));
         hub.limit(quotas.clone());
         let publisher = Publisher::new(log.seam(), env.clone()).within(quotas);
         let (said, admin) = (publisher.clone(), Some(log.admin(settings)));
