@@ -19,7 +19,7 @@ impl Sessions {
     pub async fn publisher(&self, name: &Name) -> Result<Vec<u8>, Refused> {
         let kept = self.kept(name.id)?;
         let record = self.read_record(&kept, name.id, Revision::ZERO).await?;
-        let record = self.confirmed(&kept, name, record).await?;
+        let record = self.made_sure(&kept, name, record).await?;
         self.note_life(&kept, name, &record)?;
         Ok(record
             .session
@@ -37,7 +37,7 @@ impl Sessions {
             }
             let mut record = self.read_record(&kept, name.id, Revision::ZERO).await?;
             if self.is_old(name) {
-                record = self.confirmed(&kept, name, record).await?;
+                record = self.made_sure(&kept, name, record).await?;
             }
             self.note_life(&kept, name, &record)
         };

@@ -360,14 +360,14 @@ impl Sessions {
     pub(crate) async fn present(&self, name: &Name) -> Result<Option<Arc<Session>>, Refused> {
         let kept = self.kept(name.id)?;
         let record = self.read_record(&kept, name.id, Revision::ZERO).await?;
-        match self.confirmed(&kept, name, record).await?.session {
+        match self.made_sure(&kept, name, record).await?.session {
             Some(session) if session.ended => Err(Refused::Unknown),
             session => Ok(session),
         }
     }
 
     /// What this copy has of a session; where that is nothing, what the leader has.
-    pub(crate) async fn confirmed(
+    pub(crate) async fn made_sure(
         &self,
         kept: &Kept,
         name: &Name,

@@ -69,7 +69,7 @@ pub fn encode_command(command: &Command) -> Bytes {
 }
 
 /// One change of [`Command::Sessions`].
-type Change = (SessionId, SessionChange);
+type OfSession = (SessionId, SessionChange);
 
 /// Encodes [`Command::Sessions`] for whoever keeps its `changes`.
 #[must_use]
@@ -134,7 +134,7 @@ pub(super) fn decode_other(bytes: &Bytes) -> Result<Command, DecodeError> {
 /// The same, with the changes of sessions that `take_changes` keeps.
 fn read_other(
     bytes: &Bytes,
-    take_changes: fn(&mut Bytes) -> Result<Vec<Change>, DecodeError>,
+    take_changes: fn(&mut Bytes) -> Result<Vec<OfSession>, DecodeError>,
 ) -> Result<Command, DecodeError> {
     Form::COMMAND.decode(bytes, |input| match take_byte(input, "command")? {
         2 => Ok(Command::Delete {
@@ -191,7 +191,7 @@ fn capacity(command: &Command) -> usize {
     }
 }
 
-fn take_changes(input: &mut Bytes) -> Result<Vec<Change>, DecodeError> {
+fn take_changes(input: &mut Bytes) -> Result<Vec<OfSession>, DecodeError> {
     let count = count_changes(input)?;
     let mut changes = reserve(count, input);
     for _ in 0..count {
@@ -201,7 +201,7 @@ fn take_changes(input: &mut Bytes) -> Result<Vec<Change>, DecodeError> {
 }
 
 /// Reads them and keeps none: each has the memory of the one before.
-fn pass_changes(input: &mut Bytes) -> Result<Vec<Change>, DecodeError> {
+fn pass_changes(input: &mut Bytes) -> Result<Vec<OfSession>, DecodeError> {
     (0..count_changes(input)?).try_for_each(|_| take_change(input).map(drop))?;
     Ok(Vec::new())
 }
@@ -210,7 +210,7 @@ fn count_changes(input: &mut Bytes) -> Result<usize, DecodeError> {
     take_bounded(input, "changes of sessions", limits::SESSION_CHANGES_MAX)
 }
 
-fn take_change(input: &mut Bytes) -> Result<Change, DecodeError> {
+fn take_change(input: &mut Bytes) -> Result<OfSession, DecodeError> {
     Ok((SessionId::take(input)?, SessionChange::take(input)?))
 }
 
