@@ -65,7 +65,8 @@ impl<'a> Iterator for Steps<'a> {
 }
 
 fn go_together(one: &Message, next: &Message) -> bool {
-    let is_publish = |one: &Message| matches!(one.asked, Asked::Publish { .. });
+    let is_publish =
+        |one: &Message| matches!(one.asked, Asked::Publish { .. }) && !one.channel.is_empty();
     is_publish(one) && is_publish(next) && one.client == next.client && next.token.is_none()
 }
 
@@ -110,6 +111,8 @@ mod tests {
                 "not /meta/connect"
             ]
         );
+        let nowhere = json!([by("a"), {"clientId": "a", "data": 1}]);
+        assert_eq!(steps(&nowhere), ["/a false", " false"]);
         assert_eq!(steps(&connect), ["/meta/connect true"]);
         let beside = json!([by("a"), {"channel": "/meta/handshake"}, connect]);
         assert_eq!(steps(&beside), ["/meta/handshake true"]);
