@@ -25,7 +25,7 @@ use crate::{Code, Rejection, json, limits::Limits};
 
 pub use answer::{Acks, Advice, Answer, FROM_ELSEWHERE, Reconnect, TYPES, delivery, error, gap};
 pub use answers::{Answers, Circumstances, Refusal, Told};
-pub use publishes::Publishes;
+pub use publishes::{Publishes, lacks_room_for_key};
 pub use signs::Signs;
 pub use steps::{Step, Steps};
 pub use turns::Turns;

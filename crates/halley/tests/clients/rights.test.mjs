@@ -81,6 +81,8 @@ test("what comes just behind a disconnect is judged by the session's token, as F
   const clientId = await open(undefined, { ...CONFIRMS, ...shows("anna", ["/last"]) });
   const answers = await say(["/meta/disconnect", "/last", "/other"].map((channel) => ({ channel, clientId, data: 1 })));
   assert.deepEqual(answers.map(({ error = "" }) => error), ["", "", "403:/other:forbidden"]);
+  const showing = async (subject) => (await say({ channel: "/other", clientId, data: 1, ...shows(subject, ["/other"], 900) }))[0].error;
+  assert.deepEqual([await showing("anna"), await showing("ben")], [undefined, "403:/other:forbidden"], "or by a later one");
 });
 
 test("a client begins as many sessions as its quota says, and is told when to come back", async () => {

@@ -108,13 +108,20 @@ fn left_out(stored: &[ResultForm], forms: &[Form]) -> Vec<usize> {
     places.map(|(place, ..)| place).collect()
 }
 
-/// The places of those that there may only be no room for to remember their numbers, and of what was left out behind them in
+/// Whether an event was refused because its shard has no room for its key, which therefore is not there. After any other overload it
+/// may have been stored before, and only its key would tell.
+#[must_use]
+pub fn lacks_room_for_key(rejection: &Rejection) -> bool {
+    rejection.code == Code::Overloaded && rejection.detail.contains("idempotency keys")
+}
+
+/// The places of those that there is no room for to remember their numbers, and of what was left out behind them in
 /// the same channel.
 fn crowded(stored: &[ResultForm], forms: &[Form]) -> Vec<usize> {
     let mut channels = BTreeSet::new();
     let places = refused(stored, forms).filter(|(_, form, rejection)| match rejection.code {
         _ if form.key.is_none() => false,
-        Code::Overloaded => {
+        _ if lacks_room_for_key(rejection) => {
             channels.insert(&form.channel);
             true
         }

@@ -2,16 +2,20 @@
 
 use super::*;
 
-fn results(codes: &[Option<Code>]) -> Vec<ResultForm> {
-    let result = |code: &Option<Code>| ResultForm {
+/// A code, and what is said with it.
+type Refused = Option<(Code, &'static str)>;
+
+fn results(codes: &[Refused]) -> Vec<ResultForm> {
+    let refused = |(code, detail)| Err(Rejection::new(code, detail));
+    let result = |code: &Refused| ResultForm {
         channel: String::new(),
-        outcome: code.map_or(Ok(Default::default()), |code| Err(Rejection::new(code, ""))),
+        outcome: code.map_or(Ok(Default::default()), refused),
     };
     codes.iter().map(result).collect()
 }
 
 /// Three events of one channel, each with a key, that were refused so.
-fn refused_by(codes: [Option<Code>; 3]) -> Publishes {
+fn refused_by(codes: [Refused; 3]) -> Publishes {
     let form = |data: &'static str| {
         Ok(PublishForm {
             channel: "/a".into(),
@@ -34,11 +38,18 @@ fn again(publishes: &mut Publishes) -> Option<String> {
 
 #[test]
 fn what_was_left_out_goes_again_unless_it_would_overtake() {
-    let aborted = Some(Code::Aborted);
+    let aborted = Some((Code::Aborted, ""));
     for (first, expected) in [
-        (Code::PayloadTooLarge, Some("3+")),
-        (Code::Overloaded, Some("23")),
-        (Code::NoLeader, None),
+        ((Code::PayloadTooLarge, ""), Some("3+")),
+        (
+            (Code::Overloaded, "bytes of idempotency keys: 9 of 8 in use"),
+            Some("23"),
+        ),
+        (
+            (Code::Overloaded, "bytes of proposals: 9 of 8 in use"),
+            None,
+        ),
+        ((Code::NoLeader, ""), None),
     ] {
         let mut publishes = refused_by([None, Some(first), aborted]);
         assert_eq!(again(&mut publishes).as_deref(), expected, "{first:?}");
@@ -50,6 +61,6 @@ fn what_was_left_out_goes_again_unless_it_would_overtake() {
             1 + expected.unwrap_or("").matches(char::is_numeric).count()
         );
     }
-    let mut endless = refused_by([Some(Code::PayloadTooLarge), aborted, aborted]);
+    let mut endless = refused_by([Some((Code::PayloadTooLarge, "")), aborted, aborted]);
     assert_eq!(std::iter::from_fn(|| endless.again()).count(), ROUNDS_MAX);
 }

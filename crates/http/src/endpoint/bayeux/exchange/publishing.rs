@@ -3,8 +3,7 @@
 use halley_auth::Who;
 use halley_session::Name;
 use halley_wire::{
-    Code,
-    bayeux::{Message, Publishes, Refusal, Told},
+    bayeux::{Message, Publishes, Refusal, Told, lacks_room_for_key},
     publish::PublishForm,
 };
 
@@ -21,8 +20,7 @@ impl Exchange {
         let form = message.form(name.id, name.habits.repeats)?;
         let stored = publish::stored(&self.front, &who, form.clone()).await?;
         match stored.outcome {
-            Err(rejection) if form.key.is_some() && rejection.code == Code::Overloaded => {
-                // There may only be no room to remember the number.
+            Err(rejection) if form.key.is_some() && lacks_room_for_key(&rejection) => {
                 let (key, producer) = (None, None);
                 let form = PublishForm {
                     key,
@@ -72,7 +70,12 @@ impl Exchange {
         let sessions = self.front.sessions();
         if !self.front.access().is_open() {
             let told = sessions.publisher(&name).await?;
-            who.caller = caller_of(&self.front, &name, &told, &self.shown(message)?).await?;
+            let shown = self.shown(message)?;
+            who.caller = match caller_of(&self.front, &name, &told, &shown).await {
+                // It has just ended, and keeps no later token.
+                Err(Wrong(Refusal::Session)) => shown,
+                caller => caller?,
+            };
         } else if !sessions.may_publish(&name).await && !name.habits.repeats {
             // Faye's client keeps what it could not send, however long it was away, under the name that it had.
             return Err(Refusal::Session.into());
