@@ -144,6 +144,8 @@ pub(crate) const ANSWERS_TOGETHER: usize = 8;
 pub(crate) const TOGETHER_BYTES: usize = 16 * 1024;
 /// For how long it reads no requests while members wait for events that are there.
 pub(crate) const ANSWERS_FIRST_TIME: Duration = Duration::from_millis(200);
+/// For so many of them it stops reading those that have come.
+pub(crate) const ANSWERS_FIRST_FROM: usize = 4_096;
 /// While it expects so many requests, it reads them together.
 pub(crate) const GATHERED_FROM: usize = 16;
 /// For how long they gather then, unless an event comes.

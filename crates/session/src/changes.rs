@@ -16,11 +16,15 @@ use metrics::counter;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::limits::{AGAIN, CHANGE_TIME, CHANGES_MAX};
+pub(crate) use queue::Several;
 use queue::{Answer, Queue};
 
 type Result<T = SessionOutcome> = std::result::Result<T, LogError>;
 /// What will become of a change.
 pub(crate) type Outcome = oneshot::Receiver<Result>;
+
+/// What metrics call [`SessionChange::Give`].
+const GIVE: &str = "give";
 
 /// Those of one shard.
 #[derive(Debug)]
@@ -44,19 +48,19 @@ impl Default for Changes {
 
 impl Changes {
     /// Has a change made, if there is room for it now, of whose outcome nobody is told.
-    pub(crate) fn tell(&self, id: SessionId, change: SessionChange) {
+    pub(crate) fn tell(&self, id: SessionId, change: &SessionChange) {
         self.add_unless_full(id, change, None);
     }
 
     /// The same of one whose outcome can be looked at later.
-    pub(crate) fn push(&self, id: SessionId, change: SessionChange) -> Outcome {
+    pub(crate) fn push(&self, id: SessionId, change: &SessionChange) -> Outcome {
         let (answer, outcome) = oneshot::channel();
         self.add_unless_full(id, change, Some(answer));
         outcome
     }
 
-    fn add_unless_full(&self, id: SessionId, change: SessionChange, answer: Option<Answer>) {
-        note_made(&change, 1);
+    fn add_unless_full(&self, id: SessionId, change: &SessionChange, answer: Option<Answer>) {
+        note_made(word(change), 1);
         let mut queue = self.queue();
         if queue.pushed() < CHANGES_MAX {
             queue.add(id, change, answer, None);
@@ -72,27 +76,22 @@ impl Changes {
             Ok(room) => room,
             Err(_) => Box::pin(self.wait_for_room(1, env)).await?,
         };
-        note_made(&change, 1);
+        note_made(word(&change), 1);
         let (answer, outcome) = oneshot::channel();
-        self.queue().add(id, change, Some(answer), Some(room));
+        self.queue().add(id, &change, Some(answer), Some(room));
         self.come.notify_one();
         outcome.await.unwrap_or(Err(LogError::Draining))
     }
 
-    /// The same of [`halley_shard::limits::SESSION_CHANGES_MAX`] at most, which go together.
-    pub(crate) async fn make_all(
-        &self,
-        changes: Vec<(SessionId, SessionChange)>,
-        env: &Env,
-    ) -> Vec<Result> {
-        let count = changes.len();
+    /// The same of [`halley_shard::limits::SESSION_CHANGES_MAX`] at most, which go together: each [gives](SessionChange::Give) a
+    /// batch.
+    pub(crate) async fn give_all(&self, changes: Several, env: &Env) -> Vec<Result> {
+        let count = changes.count();
         let room = match self.wait_for_room(count, env).await {
             Ok(room) => room,
             Err(error) => return vec![Err(error); count],
         };
-        for same in changes.chunk_by(|one, next| word(&one.1) == word(&next.1)) {
-            note_made(&same[0].1, same.len());
-        }
+        note_made(GIVE, count);
         let outcomes = self.queue().add_all(changes, room);
         self.come.notify_one();
         let mut made = Vec::with_capacity(count);
@@ -124,9 +123,9 @@ impl Changes {
                 self.come.notified().await;
                 continue;
             };
-            let order = |left| publisher.change_sessions(shard, together.changes(), left);
+            let order = |left| publisher.change_listed_sessions(shard, together.changes(), left);
             let outcomes = match ordered(&env, shard, order).await {
-                Ok(Reply::Sessions(outcomes)) if outcomes.len() == together.changes().len() => {
+                Ok(Reply::Sessions(outcomes)) if outcomes.len() == together.changes().count() => {
                     Ok(outcomes)
                 }
                 Ok(_) => Err(LogError::UnknownOutcome),
@@ -137,8 +136,8 @@ impl Changes {
     }
 }
 
-fn note_made(change: &SessionChange, count: usize) {
-    counter!("halley_session_changes_total", "change" => word(change)).increment(count as u64);
+fn note_made(word: &'static str, count: usize) {
+    counter!("halley_session_changes_total", "change" => word).increment(count as u64);
 }
 
 fn overloaded() -> LogError {
@@ -176,7 +175,7 @@ fn word(change: &SessionChange) -> &'static str {
         SessionChange::Identify { .. } => "identify",
         SessionChange::Attach { .. } => "attach",
         SessionChange::Detach { .. } => "detach",
-        SessionChange::Give { .. } => "give",
+        SessionChange::Give { .. } => GIVE,
         SessionChange::Settle { .. } => "settle",
         SessionChange::Hold => "hold",
         SessionChange::End => "end",
@@ -211,7 +210,7 @@ mod tests {
         assert!((&mut asked).now_or_never().is_none());
         // Those that do not wait have as much room of their own.
         let mut pushed: Vec<_> = (0..=CHANGES_MAX)
-            .map(|one| changes.push(id(one), SessionChange::Touch))
+            .map(|one| changes.push(id(one), &SessionChange::Touch))
             .collect();
         let refused = pushed.pop().expect("one too many").await;
         assert!(matches!(refused, Ok(Err(LogError::Overloaded { .. }))));

@@ -105,8 +105,6 @@ enum Duty {
     Note(Duration, Option<Outcome>),
     /// That the last batch has arrived.
     Settle,
-    /// Nothing, once the member is given the batch that the log was asked to note.
-    Give,
     None,
 }
 
@@ -130,6 +128,8 @@ enum State {
     Waits,
     /// Its time is over.
     Overdue,
+    /// The log was asked to note its batch.
+    Noted,
 }
 
 impl<T> Cohort<T> {
@@ -190,14 +190,12 @@ impl<T> Cohort<T> {
         {
             connecting.quiet = Quiet::of(self.kind.interests.iter(), &at.places, to);
         }
-        match duty {
-            Duty::Settle => drop(Settling::new(
-                &self.kept.changes,
-                connecting.asked.name,
-                after,
-            )),
-            Duty::Give => connecting.refuse(LogError::UnknownOutcome.into()),
-            Duty::Note(..) | Duty::None => {}
+        if matches!(duty, Duty::Settle) {
+            let name = connecting.asked.name;
+            drop(Settling::new(&self.kept.changes, name, after));
+        }
+        if state == State::Noted {
+            connecting.refuse(LogError::UnknownOutcome.into());
         }
         let is_answered = state == State::Answered;
         self.answered -= usize::from(is_answered);

@@ -124,7 +124,7 @@ impl Drop for Connecting {
         if !self.is_answered || known.is_zero() {
             let given = was.clone();
             let noted = SessionChange::Give { given, after };
-            self.kept.changes.tell(id, noted);
+            self.kept.changes.tell(id, &noted);
         }
         let due = if self.is_answered { known } else { GONE_AFTER };
         seats.remember(id, Box::new(was), now + due.max(GONE_AFTER), true);
@@ -466,32 +466,24 @@ impl Connecting {
 
     /// `places` as the log may have them.
     fn noted(&self, places: &[Revision]) -> Places {
-        let all = places.len();
-        let shards = self.sessions.cluster();
-        let shards = shards.map_or(all, |cluster| usize::from(cluster.shards.get()));
-        let most = if self.sessions.may_owe() {
-            all
-        } else {
-            shards.min(all)
-        };
-        places[..most].to_vec()
+        places[..places.len().min(self.sessions.places_noted())].to_vec()
     }
 
     /// What a client that confirms nothing is about to be given, as the log notes it.
-    pub(crate) fn batch(&mut self, from: Option<&[Revision]>, place: &Place) -> Given {
+    fn batch(&mut self, from: Option<&[Revision]>, place: &Place) -> Given {
+        let mut given = place.as_batch();
+        let from = from.unwrap_or_default();
+        self.address(&mut given, from, self.sessions.places_noted());
+        given
+    }
+
+    /// Makes that of a batch that ends in the same place, and begins behind `from`, of which the log takes `most` places.
+    pub(crate) fn address(&mut self, given: &mut Given, from: &[Revision], most: usize) {
         self.seated.was = None;
-        let each = place.each.iter().map(|at| at.unwrap_or_default());
-        Given {
-            request: match self.asked.request.len() {
-                ..=REQUEST_BYTES_MAX => self.asked.request.clone(),
-                _ => String::new(),
-            },
-            received: self.received(),
-            from: self.noted(from.unwrap_or_default()),
-            to: each
-                .chain(place.owes_gaps.then_some(Revision::ZERO))
-                .collect(),
-        }
+        let request = Some(&*self.asked.request).filter(|it| it.len() <= REQUEST_BYTES_MAX);
+        request.unwrap_or_default().clone_into(&mut given.request);
+        given.received = self.received();
+        from[..from.len().min(most)].clone_into(&mut given.from);
     }
 
     /// Has the log remember that; whether it does.

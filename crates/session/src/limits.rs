@@ -32,7 +32,7 @@ pub(crate) const ANSWERED_MAX: usize = 65_536;
 pub(crate) const SEATS_KEPT: usize = 1_024;
 /// Changes of one shard's sessions that wait for the log: so many whose outcome is waited for, and as many others.
 pub(crate) const CHANGES_MAX: usize = 10_000;
-/// Bytes of changes in one command, about.
+/// Bytes of changes from which on a command takes no more.
 pub(crate) const CHANGES_BYTES: usize = 256 * 1024;
 /// Revisions that the remembered place of a quiet client may lie behind the log: reading them again takes no time.
 pub(crate) const LAG_MAX: u64 = 10_000;

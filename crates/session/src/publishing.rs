@@ -50,7 +50,7 @@ impl Sessions {
 
     fn note_life(&self, kept: &Kept, name: &Name, record: &Record) -> Result<(), Refused> {
         match record.sign_of_life(self.own_age_ms(name)) {
-            Ok(Some(change)) => kept.changes.tell(name.id, change),
+            Ok(Some(change)) => kept.changes.tell(name.id, &change),
             Err(ended) if record.idle_ms >= PARTING_MS => return Err(ended),
             Ok(None) | Err(_) => {}
         }

@@ -26,15 +26,25 @@ pub(crate) struct Place {
 }
 
 impl Place {
+    /// A batch that ends here, and is nobody's yet.
+    pub(crate) fn as_batch(&self) -> Given {
+        let each = self.each.iter().map(|at| at.unwrap_or_default());
+        Given {
+            request: String::new(),
+            received: Received::default(),
+            from: Places::new(),
+            to: each
+                .chain(self.owes_gaps.then_some(Revision::ZERO))
+                .collect(),
+        }
+    }
+
     /// As it is remembered of a client that was told nothing up to here, behind the batch for the request `received` then.
     pub(crate) fn to_remember(&self, received: Received) -> Option<Box<Given>> {
-        let to = self.each.iter().map(|at| at.unwrap_or_default());
         (!self.owes_gaps).then(|| {
             Box::new(Given {
-                request: String::new(),
                 received,
-                from: Places::new(),
-                to: to.collect(),
+                ..self.as_batch()
             })
         })
     }

@@ -71,7 +71,7 @@ impl Connecting {
         let waits = !name.habits.acks && self.asked.holds;
         let holds = (waits && !holds).then_some(SessionChange::Hold);
         for change in sign_of_life.into_iter().chain(holds) {
-            kept.changes.tell(name.id, change);
+            kept.changes.tell(name.id, &change);
         }
         Ok(record)
     }

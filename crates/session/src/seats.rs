@@ -244,7 +244,7 @@ impl Seats {
                 revision: after.revision,
                 node_ms: after.node_ms + 1,
             });
-            changes.tell(id, SessionChange::Give { given, after });
+            changes.tell(id, &SessionChange::Give { given, after });
         }
     }
 

@@ -172,6 +172,12 @@ impl Sessions {
         self.0.hub.log().feature_level() >= level::OWED_GAPS
     }
 
+    /// Most places that the log takes for one end of a batch.
+    pub(crate) fn places_noted(&self) -> usize {
+        let cluster = self.cluster().ok().filter(|_| !self.may_owe());
+        cluster.map_or(usize::MAX, |cluster| usize::from(cluster.shards.get()))
+    }
+
     /// How far the leader of a shard is.
     pub(crate) async fn head(&self, kept: &Kept) -> Result<Revision, LogError> {
         let log = self.0.hub.log();

@@ -36,7 +36,7 @@ impl Settling {
     pub(crate) async fn settle(&mut self) {
         if let Some(received) = self.of.take() {
             let settled = SessionChange::Settle { received };
-            let _at_worst_it_comes_twice = self.changes.push(self.name.id, settled).await;
+            let _at_worst_it_comes_twice = self.changes.push(self.name.id, &settled).await;
         }
     }
 }
@@ -45,7 +45,7 @@ impl Drop for Settling {
     fn drop(&mut self) {
         if let Some(received) = self.of {
             let settled = SessionChange::Settle { received };
-            self.changes.tell(self.name.id, settled);
+            self.changes.tell(self.name.id, &settled);
         }
     }
 }

@@ -4,6 +4,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    hint::black_box,
     ops::Bound,
     sync::Arc,
 };
@@ -62,6 +63,22 @@ impl<T: Keyed + Clone> Table<T> {
         Self::find(bucket, hash, key)
             .ok()
             .map(|place| &bucket[place].1)
+    }
+
+    /// Has the processor fetch the buckets of these hashes, all at once.
+    pub(crate) fn fetch(&self, hashes: impl Iterator<Item = u64>) {
+        for hash in hashes {
+            let bucket = &self.buckets[Self::index(hash)];
+            let ends = [bucket.first(), bucket.last()];
+            black_box(ends.map(|end| end.map(|(hash, _)| *hash)));
+        }
+    }
+
+    /// An entry with this hash; it is not looked into.
+    pub(crate) fn any_of(&self, hash: u64) -> Option<&T> {
+        let bucket = &self.buckets[Self::index(hash)];
+        let place = bucket.binary_search_by_key(&hash, |(hash, _)| *hash).ok()?;
+        Some(&bucket[place].1)
     }
 
     /// The entry of `key`, to be changed.

@@ -16,7 +16,7 @@ use crate::{
     limits,
 };
 
-use changing::Effect;
+use changing::{Effect, FETCHED_TOGETHER};
 
 /// Names a session: 16 random bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -397,12 +397,15 @@ impl Shard {
     }
 
     pub(crate) fn change_sessions(&mut self, changes: Vec<(SessionId, SessionChange)>) -> Reply {
-        let changes = changes.into_iter();
-        Reply::Sessions(
-            changes
-                .map(|(id, change)| self.change_session(id, change))
-                .collect(),
-        )
+        let mut outcomes = Vec::with_capacity(changes.len());
+        let mut changes = changes.into_iter();
+        while changes.len() > 0 {
+            let next = changes.as_slice().iter().take(FETCHED_TOGETHER);
+            self.sessions.fetch(next.map(|(id, _)| id.hash64()));
+            let next = changes.by_ref().take(FETCHED_TOGETHER);
+            outcomes.extend(next.map(|(id, change)| self.change_session(id, change)));
+        }
+        Reply::Sessions(outcomes)
     }
 
     fn change_session(&mut self, id: SessionId, change: SessionChange) -> SessionOutcome {

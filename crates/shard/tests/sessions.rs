@@ -353,6 +353,8 @@ fn changes_are_checked_as_they_are_read() {
         (ONE, SessionChange::End),
     ];
     let whole = codec::encode_sessions(&Place::new().stamp(), &changes);
+    let listed: codec::ChangeList = changes.iter().collect();
+    assert_eq!(listed.command(&Place::new().stamp()), whole);
     assert_eq!(codec::check_command(&whole), Ok(()));
     for at in 0..whole.len() {
         let changed = [0, 2, 9, 0x80, 0xFF].map(|byte| {

@@ -17,11 +17,11 @@ use super::{
 };
 use crate::{
     carrier::websocket::frames,
-    limits::{REQUEST_BYTES, TOGETHER_BYTES},
+    limits::{ANSWERS_FIRST_FROM, GATHERED_FOR, REQUEST_BYTES, TOGETHER_BYTES},
 };
 
 impl Open {
-    /// Looks at all who have said something, or gone; whether there were any.
+    /// Looks at all who have said something, or gone, unless many wait for events that are there; whether there were any.
     pub(super) async fn hear(&mut self) -> Result<bool, End> {
         let (mut spoke, mut heard) = (Vec::new(), 0);
         loop {
@@ -31,11 +31,16 @@ impl Open {
             // Whoever has gone may be asking by another connection already.
             self.let_go().await;
             if !has_more {
+                self.gathers_until = self.front.env().clock.monotonic() + GATHERED_FOR;
                 return Ok(heard > 0);
             }
             tokio::task::yield_now().await;
-            if heard > self.cohort.numbers().len() {
-                // Some speak without end. After a rest the others are told of again.
+            self.cohort.take()?;
+            let waiting = self.cohort.len() - self.cohort.answered();
+            let are_due = self.cohort.has_more() && waiting >= ANSWERS_FIRST_FROM;
+            // Some may speak without end.
+            if are_due || heard > self.cohort.numbers().len() {
+                // After a rest the others are told of again.
                 self.gathering.rest()?;
                 return Ok(true);
             }

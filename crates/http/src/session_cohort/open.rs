@@ -16,8 +16,8 @@ use crate::{
     carrier::cohort::Ears,
     front::Front,
     limits::{
-        AHEAD_LOOK, AHEAD_LOOKS, ANSWERS_FIRST_TIME, GATHERED_FOR, GATHERED_FROM, LOOKED_AT,
-        MOVED_AT, SESSIONS_FEW, SESSIONS_FEW_TIME, STUCK_TIME,
+        AHEAD_LOOK, AHEAD_LOOKS, ANSWERS_FIRST_TIME, GATHERED_FROM, LOOKED_AT, MOVED_AT,
+        SESSIONS_FEW, SESSIONS_FEW_TIME, STUCK_TIME,
     },
 };
 
@@ -39,6 +39,8 @@ pub(super) struct Open {
     changes: u64,
     /// Until when it reads no requests, as some of its members still wait for the events that others have been given.
     answers_until: Duration,
+    /// Until when requests gather, since it has read all.
+    pub(super) gathers_until: Duration,
     /// When it last had members enough to be worth its descriptors.
     was_worth: Duration,
     /// When its WebSockets are looked at next, once it has had any.
@@ -107,6 +109,7 @@ impl Open {
             looks_ahead: Duration::ZERO,
             pings: None,
             answers_until: Duration::ZERO,
+            gathers_until: Duration::ZERO,
             was_worth: front.env().clock.monotonic(),
         })
     }
@@ -117,19 +120,16 @@ impl Open {
         self.cohort.take()?;
         self.admit_all(comers).await;
         let now = self.front.env().clock.monotonic();
-        let hears = now >= self.answers_until;
-        let has_heard = hears && self.hear().await?;
+        let mut has_heard = false;
+        if now >= self.answers_until {
+            has_heard = self.hear().await?;
+            self.answers_until = now + ANSWERS_FIRST_TIME;
+        }
         self.look();
         self.ping().await;
-        let batch = self.next(comers).await?;
-        let has_answered = batch.is_some();
-        if let Some(batch) = batch {
-            self.answer(batch).await?;
-        }
+        let has_answered = self.answer_some(comers).await?;
         if !self.cohort.has_more() {
             self.answers_until = Duration::ZERO;
-        } else if hears {
-            self.answers_until = now + ANSWERS_FIRST_TIME;
         }
         self.let_go().await;
         members.set(self.cohort.len());
@@ -149,6 +149,22 @@ impl Open {
         !self.cohort.is_empty()
             && !self.cohort.is_sparse()
             && now < self.was_worth + SESSIONS_FEW_TIME
+    }
+
+    /// Answers the next batch, and those that the log notes meanwhile; whether there was any.
+    async fn answer_some(&mut self, comers: &mut Comers) -> Result<bool, End> {
+        let mut has_answered = false;
+        while let Some(batch) = self.next(comers).await? {
+            let now = self.front.env().clock.monotonic();
+            let may_not = |member: &mut Member| member.is_unusual(now);
+            let has_more = now < self.answers_until && self.cohort.note_more(&batch, may_not);
+            self.answer(batch).await?;
+            has_answered = true;
+            if !has_more {
+                break;
+            }
+        }
+        Ok(has_answered)
     }
 
     /// Those who are to be answered next. Where the log takes long over that, all others go on by themselves: nobody reads their
@@ -202,7 +218,11 @@ impl Open {
                 return gathering.ready().await;
             }
             gathering.rest()?;
-            front.env().clock.sleep(GATHERED_FOR).await;
+            let clock = &front.env().clock;
+            let left = self.gathers_until.saturating_sub(clock.monotonic());
+            if !left.is_zero() {
+                clock.sleep(left).await;
+            }
             Ok(())
         };
         let clock = &front.env().clock;

@@ -48,8 +48,22 @@ impl Publisher {
         changes: &[(SessionId, SessionChange)],
         deadline: Duration,
     ) -> Result<Reply, LogError> {
+        let changes = changes.iter().collect();
+        self.change_listed_sessions(shard, &changes, deadline).await
+    }
+
+    /// The same of changes that are encoded already.
+    ///
+    /// # Errors
+    /// [`LogError`]
+    pub async fn change_listed_sessions(
+        &self,
+        shard: ShardId,
+        changes: &codec::ChangeList,
+        deadline: Duration,
+    ) -> Result<Reply, LogError> {
         let submission = self.toward(shard, deadline).await?;
-        let encode = |stamp| codec::encode_sessions(&stamp, changes);
+        let encode = |stamp| changes.command(&stamp);
         self.submit_encoded(&submission, encode).await
     }
 

@@ -5,7 +5,8 @@
 use std::{collections::VecDeque, ops::Range};
 
 use halley_shard::{
-    Interest, SessionChange, SessionId, SessionOutcome, limits::SESSION_CHANGES_MAX,
+    Given, Received, SessionChange, SessionId, SessionOutcome, codec::ChangeList,
+    limits::SESSION_CHANGES_MAX,
 };
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -26,14 +27,44 @@ pub(super) struct Queue {
 /// The changes of one command, and who waits for them.
 #[derive(Debug, Default)]
 pub(super) struct Together {
-    changes: Vec<(SessionId, SessionChange)>,
-    /// Of all of them, about.
-    bytes: usize,
+    changes: ChangeList,
     /// That of those which have waited for room.
     room: Option<OwnedSemaphorePermit>,
     /// Who waits for one of them, by its index; and who for several.
     single: Vec<(usize, Answer)>,
     several: Vec<(Range<usize>, oneshot::Sender<Vec<Result>>)>,
+}
+
+/// Changes whose outcomes one waits for, in parts that each fit into a command.
+#[derive(Debug)]
+pub(crate) struct Several(Vec<ChangeList>);
+
+impl Several {
+    /// With room for so many.
+    pub(crate) fn with_capacity(count: usize) -> Self {
+        Self(vec![ChangeList::with_capacity(count)])
+    }
+
+    /// Adds [`SessionChange::Give`], and hands its batch back to become the next one.
+    pub(crate) fn give(&mut self, id: SessionId, given: Given, after: Received) -> Given {
+        let change = SessionChange::Give { given, after };
+        self.push(id, &change);
+        let SessionChange::Give { given, .. } = change else {
+            unreachable!("it was just made");
+        };
+        given
+    }
+
+    fn push(&mut self, id: SessionId, change: &SessionChange) {
+        if !self.0.last().is_some_and(|last| has_room(last, (1, 0))) {
+            self.0.push(ChangeList::default());
+        }
+        self.0.last_mut().expect("there is one").push(id, change);
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.0.iter().map(ChangeList::count).sum()
+    }
 }
 
 impl Queue {
@@ -46,53 +77,45 @@ impl Queue {
     pub(super) fn add(
         &mut self,
         id: SessionId,
-        change: SessionChange,
+        change: &SessionChange,
         answer: Option<Answer>,
         room: Option<OwnedSemaphorePermit>,
     ) {
         self.pushed += usize::from(room.is_none());
-        let last = self.last_for(&change);
+        let last = self.last_for((1, 0));
         last.single
-            .extend(answer.map(|answer| (last.changes.len(), answer)));
-        last.changes.push((id, change));
+            .extend(answer.map(|answer| (last.changes.count(), answer)));
+        last.changes.push(id, change);
         last.keep(room);
     }
 
     /// Adds several with their `room`; their outcomes, in parts.
     pub(super) fn add_all(
         &mut self,
-        changes: Vec<(SessionId, SessionChange)>,
+        Several(parts): Several,
         mut room: OwnedSemaphorePermit,
     ) -> Vec<oneshot::Receiver<Vec<Result>>> {
-        let (mut changes, mut outcomes) = (changes.into_iter().peekable(), Vec::new());
-        while let Some(first) = changes.next() {
-            let last = self.last_for(&first.1);
-            let begin = last.changes.len();
-            last.changes
-                .reserve_exact((1 + changes.len()).min(SESSION_CHANGES_MAX - begin));
-            last.changes.push(first);
-            while let Some(next) = changes.next_if(|(_, change)| last.make_room(change)) {
-                last.changes.push(next);
+        let add = |part: ChangeList| {
+            let last = self.last_for((part.count(), part.bytes()));
+            let (begin, count) = (last.changes.count(), part.count());
+            match begin {
+                0 => last.changes = part,
+                _ => last.changes.append(&part),
             }
             let (answer, outcome) = oneshot::channel();
-            last.several.push((begin..last.changes.len(), answer));
-            last.keep(room.split(last.changes.len() - begin));
-            outcomes.push(outcome);
-        }
-        outcomes
+            last.several.push((begin..begin + count, answer));
+            last.keep(room.split(count));
+            outcome
+        };
+        let parts = parts.into_iter().filter(|part| part.count() > 0);
+        parts.map(add).collect()
     }
 
-    /// The command that `change` is to be added to; it counts there already.
-    fn last_for(&mut self, change: &SessionChange) -> &mut Together {
-        if !self
-            .commands
-            .back_mut()
-            .is_some_and(|last| last.make_room(change))
-        {
-            self.commands.push_back(Together {
-                bytes: size(change),
-                ..Together::default()
-            });
+    /// The command that so many `more` changes of so many bytes are to be added to.
+    fn last_for(&mut self, more: (usize, usize)) -> &mut Together {
+        let last = self.commands.back();
+        if !last.is_some_and(|last| has_room(&last.changes, more)) {
+            self.commands.push_back(Together::default());
         }
         self.commands.back_mut().expect("there is one")
     }
@@ -101,25 +124,15 @@ impl Queue {
     pub(super) fn take(&mut self) -> Option<Together> {
         let mut next = self.commands.pop_front()?;
         let waited = next.room.take().map_or(0, |room| room.num_permits());
-        self.pushed -= next.changes.len() - waited;
+        self.pushed -= next.changes.count() - waited;
         Some(next)
     }
 }
 
 impl Together {
     /// What it changes.
-    pub(super) fn changes(&self) -> &[(SessionId, SessionChange)] {
+    pub(super) fn changes(&self) -> &ChangeList {
         &self.changes
-    }
-
-    /// Counts one more, if that fits.
-    fn make_room(&mut self, change: &SessionChange) -> bool {
-        let bytes = self.bytes + size(change);
-        let fits = self.changes.len() < SESSION_CHANGES_MAX && bytes <= CHANGES_BYTES;
-        if fits {
-            self.bytes = bytes;
-        }
-        fits
     }
 
     fn keep(&mut self, room: Option<OwnedSemaphorePermit>) {
@@ -145,29 +158,9 @@ impl Together {
     }
 }
 
-/// Bytes of a change, about.
-fn size(change: &SessionChange) -> usize {
-    const OWN_BYTES: usize = 64;
-    const PLACE_BYTES: usize = 10;
-    let names = |interests: &[Interest]| {
-        let names = interests.iter().map(|one| one.as_str().len() + 2);
-        names.sum::<usize>()
-    };
-    OWN_BYTES
-        + match change {
-            SessionChange::Identify { who } => who.len(),
-            SessionChange::Attach { interests, starts } => {
-                names(interests) + PLACE_BYTES * starts.len()
-            }
-            SessionChange::Detach { interests } => names(interests),
-            SessionChange::Give { given, .. } => {
-                given.request.len() + PLACE_BYTES * (given.from.len() + given.to.len())
-            }
-            SessionChange::Touch
-            | SessionChange::Settle { .. }
-            | SessionChange::Hold
-            | SessionChange::End => 0,
-        }
+/// Whether a command with these `changes` takes so many more, of so many bytes as far as those are known.
+fn has_room(changes: &ChangeList, (count, bytes): (usize, usize)) -> bool {
+    changes.count() + count <= SESSION_CHANGES_MAX && changes.bytes() + bytes < CHANGES_BYTES
 }
 
 #[cfg(test)]

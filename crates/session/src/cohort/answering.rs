@@ -80,6 +80,24 @@ impl<T> Cohort<T> {
         Ok(self.batch(members, at, None))
     }
 
+    /// Has the log note the batch of further members while those of `batch` are given theirs; whether there are any. Then they
+    /// are the [next](Cohort::next) ones, and nothing else is done before they are asked for.
+    pub fn note_more(&mut self, batch: &Batch, may_not: impl FnMut(&mut T) -> bool) -> bool {
+        if self.kind.acks || self.noting.is_some() {
+            return self.noting.is_some();
+        }
+        let members = self.due();
+        if members.is_empty() {
+            return false;
+        }
+        let place = Place {
+            each: batch.at.places.iter().copied().map(Some).collect(),
+            owes_gaps: false,
+        };
+        self.begin_noting(members, &place, may_not);
+        true
+    }
+
     fn batch(&self, members: Vec<usize>, at: Shown, number: Option<i64>) -> Option<Batch> {
         let lacks = members.iter().map(|number| self.turns[*number].lacks);
         let first = lacks.min()?;
@@ -165,11 +183,8 @@ impl<T> Cohort<T> {
             let after = member.after;
             (member.after, connecting.leaves_behind) = (given.received, None);
             let noted = SessionChange::Give { given, after };
-            *noting = Some(self.kept.changes.push(connecting.asked.name.id, noted));
+            *noting = Some(self.kept.changes.push(connecting.asked.name.id, &noted));
             *due = batch.made + Duration::from_millis(NOTED_EVERY_MS);
-        }
-        if matches!(member.duty, Duty::Give) {
-            member.duty = Duty::None;
         }
         connecting.is_answered = true;
         member.at = Arc::clone(&batch.at);

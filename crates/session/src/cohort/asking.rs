@@ -81,7 +81,7 @@ impl<T> Cohort<T> {
         let ends = member.connecting.ends();
         let due = match member.duty {
             Duty::Settle => ends.min(member.connecting.began + SETTLED),
-            Duty::Note(..) | Duty::Give | Duty::None => ends,
+            Duty::Note(..) | Duty::None => ends,
         };
         self.set(number, State::Waits, due);
     }

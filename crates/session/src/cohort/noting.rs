@@ -3,14 +3,15 @@
 //! Invariant: whoever's batch may be in the log is given it, or is told that its request has failed. An answer without it would
 //! have its client confirm what it has not got.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, future::ready, sync::Arc};
 
+use futures_util::FutureExt as _;
 use halley_env::BoxFuture;
 use halley_log::LogError;
-use halley_shard::{SessionChange, SessionId, SessionOutcome};
+use halley_shard::SessionOutcome;
 
-use super::{Apart, Cohort, Duty};
-use crate::{Refused, numbers::Shown, reading::Place, recalling::OwnWord};
+use super::{Apart, Cohort, Duty, State};
+use crate::{Refused, changes::Several, numbers::Shown, reading::Place, recalling::OwnWord};
 
 /// See the module.
 pub(super) struct Noting {
@@ -30,8 +31,7 @@ impl<T> Cohort<T> {
     /// Has all go on by themselves but those whose batch is on its way to the log.
     pub fn release_others(&mut self) {
         for number in self.numbers() {
-            let member = self.members[number].as_ref();
-            if member.is_some_and(|member| !matches!(member.duty, Duty::Give)) {
+            if self.turns[number].state != State::Noted {
                 self.release(number);
             }
         }
@@ -44,52 +44,57 @@ impl<T> Cohort<T> {
         place: &Place,
         mut may_not: impl FnMut(&mut T) -> bool,
     ) {
-        let mut changes = Vec::with_capacity(members.len());
-        members.retain(|number| {
-            let change = self.change(*number, place, &mut may_not);
-            let stays = change.is_some();
-            match change {
-                Some(change) => changes.push(change),
-                None => self.release(*number),
+        let mut changes = Several::with_capacity(members.len());
+        let (mut given, most) = (place.as_batch(), self.sessions.places_noted());
+        for number in members.iter().copied() {
+            if !self.is_given(number, place, &mut may_not) {
+                self.release(number);
+                continue;
             }
-            stays
-        });
+            self.turns[number].state = State::Noted;
+            let member = self.member(number);
+            member.duty = Duty::None;
+            let (connecting, after) = (&mut member.connecting, member.after);
+            connecting.address(&mut given, &member.at.places, most);
+            given = changes.give(connecting.asked.name.id, given, after);
+        }
+        members.retain(|number| self.turns[*number].state == State::Noted);
         let (queue, env) = (Arc::clone(&self.kept.changes), self.sessions.env().clone());
-        let places = place.each.iter().map(|at| at.unwrap_or_default());
+        let mut outcomes = async move { queue.give_all(changes, &env).await }.boxed();
+        // It is on its way before anybody waits for it.
+        if let Some(done) = outcomes.as_mut().now_or_never() {
+            outcomes = ready(done).boxed();
+        }
+        let at = Shown {
+            places: given.to,
+            cut: 0,
+        };
         self.noting = Some(Noting {
             members,
-            at: Shown {
-                places: places.collect(),
-                cut: 0,
-            },
-            outcomes: Box::pin(async move { queue.make_all(changes, &env).await }),
+            at,
+            outcomes,
         });
     }
 
-    /// What the log is told of a member; nothing where that is to leave.
-    fn change(
+    /// Whether the log is told of a member's batch; it is to leave otherwise.
+    fn is_given(
         &mut self,
         number: usize,
         place: &Place,
         may_not: impl FnOnce(&mut T) -> bool,
-    ) -> Option<(SessionId, SessionChange)> {
+    ) -> bool {
         let lacks_any = self.turns[number].lacks < self.recent.end();
         let member = self.member(number);
         let (connecting, after) = (&mut member.connecting, member.after);
         if connecting.seated.seat.has_any() || may_not(&mut member.with) {
-            return None;
+            return false;
         }
         if !lacks_any {
             // It has waited in vain. From where it came, it would hear of what others have deleted meanwhile.
             connecting.seated.was = place.to_remember(after);
-            return None;
+            return false;
         }
-        member.duty = Duty::Give;
-        let given = connecting.batch(Some(&member.at.places), place);
-        Some((
-            connecting.asked.name.id,
-            SessionChange::Give { given, after },
-        ))
+        true
     }
 
     /// Those whose batch the log has taken, and where that ends; the others leave. Cancel-safe.
@@ -111,7 +116,7 @@ impl<T> Cohort<T> {
                 Ok(outcome) => connecting.refuse(outcome.into()),
                 Err(error) => connecting.refuse(Refused::Log(error)),
             }
-            member.duty = Duty::None;
+            self.turns[number].state = State::Waits;
             self.release(number);
         }
         match has_failed && noted.is_empty() {

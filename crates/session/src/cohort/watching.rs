@@ -50,7 +50,7 @@ impl<T> Cohort<T> {
     fn time_is_over(&mut self, number: usize, now: Duration) {
         let state = self.turns[number].state;
         match state {
-            State::Nobody | State::Overdue => {}
+            State::Nobody | State::Overdue | State::Noted => {}
             State::Answered | State::Asked { .. } => self.release(number),
             State::Waits if now < self.member(number).connecting.ends() => {
                 // The last batch has arrived.

@@ -9,7 +9,10 @@ use futures_util::{
     future::{BoxFuture, join_all},
 };
 use halley_log::limits::FEED_ENTRIES_MAX;
-use halley_shard::{Retention, limits::SESSION_MS};
+use halley_shard::{
+    Retention,
+    limits::{SESSION_CHANGES_MAX, SESSION_MS},
+};
 
 use super::*;
 use crate::Cohort;
@@ -237,30 +240,70 @@ async fn the_log_is_asked_about_many_members_at_once() {
     assert!(nodes.counted().stayed >= 200, "{:?}", nodes.counted());
 }
 
+/// A cohort of so many clients that confirm nothing, which all wait for the event that is there.
+async fn waiting(nodes: &Nodes, count: usize) -> (Vec<Client>, Cohort<()>) {
+    let mut clients = join_all((0..count).map(|_| Client::new(nodes, false))).await;
+    nodes.publish("/a", 1).await;
+    settle().await;
+    let mut cohort = None;
+    for client in &mut clients {
+        client.request += 1;
+        let asked = asked(&client.name, client.request, 0, LONG);
+        let mut connecting = nodes.each[0].take_up(asked).await.expect("it is taken up");
+        let (kind, _) = connecting.kind(None).await.expect("it may join");
+        if cohort.is_none() {
+            cohort = Cohort::begin(kind, &mut connecting).await;
+        }
+        let cohort = cohort.as_mut().expect("a cohort");
+        let fit = cohort.fit(&mut connecting).expect("it fits");
+        cohort.admit((connecting, fit), (), |_| Waker::noop().clone());
+    }
+    (clients, cohort.expect("there are some"))
+}
+
 #[tokio::test(start_paused = true)]
 async fn who_is_not_given_the_batch_that_the_log_has_noted_hears_that_he_failed() {
     let nodes = nodes(1);
-    let client = Client::new(&nodes, false).await;
-    nodes.publish("/a", 1).await;
+    let (_, mut cohort) = waiting(&nodes, SESSION_CHANGES_MAX + 1).await;
+    let batch = cohort.next(|()| false).await.ok().flatten();
+    assert!(cohort.note_more(&batch.expect("a batch"), |()| false));
+    cohort.release_others();
+    assert!(cohort.left().is_empty());
+    cohort.numbers().for_each(|number| cohort.release(number));
+    for left in cohort.left() {
+        let answered = left.connecting.expect("it waits").answer().await;
+        assert!(matches!(answered, Err(Refused::Log(_))), "{answered:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_log_notes_the_next_batch_while_one_is_given() {
+    let nodes = nodes(1);
+    let count = 2 * SESSION_CHANGES_MAX + 1;
+    let (mut clients, mut cohort) = waiting(&nodes, count).await;
+    let (mut given, mut next) = (Vec::new(), cohort.next(|()| false).await);
+    loop {
+        let batch = next.ok().flatten().expect("a batch");
+        let has_more = cohort.note_more(&batch, |()| false);
+        settle().await;
+        for number in batch.members.iter().copied() {
+            let (_, had, ()) = cohort.give(&batch, number).expect("it stays");
+            assert_eq!(batch.events.len() - had, 1);
+            given.push(number);
+        }
+        if !has_more {
+            break;
+        }
+        next = cohort.next(|()| false).now_or_never().expect("it is noted");
+    }
+    assert!(given.into_iter().eq(0..count));
+    drop(cohort);
+    // Another node knows what each was given.
+    nodes.publish("/a", 2).await;
     settle().await;
-    let taken = nodes.each[0].take_up(asked(&client.name, 2, 0, LONG)).await;
-    let mut connecting = taken.expect("it is taken up");
-    let (kind, _) = connecting.kind(None).await.expect("it may join");
-    let mut cohort = Cohort::begin(kind, &mut connecting)
-        .await
-        .expect("a cohort");
-    let fit = cohort.fit(&mut connecting).expect("it fits");
-    let number = cohort.admit((connecting, fit), (), |_| Waker::noop().clone());
-    assert!(
-        cohort
-            .next(|()| false)
-            .await
-            .is_ok_and(|batch| batch.is_some())
-    );
-    cohort.release(number);
-    let left = cohort.left().pop().and_then(|left| left.connecting);
-    let answered = left.expect("it waits").answer().await;
-    assert!(matches!(answered, Err(Refused::Log(_))), "{answered:?}");
+    for client in clients.iter_mut().step_by(SESSION_CHANGES_MAX) {
+        assert_eq!(client.ask(&nodes, 1, LONG).await, ["/a=2"]);
+    }
 }
 
 #[tokio::test(start_paused = true)]

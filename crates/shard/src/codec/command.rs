@@ -78,10 +78,15 @@ pub fn encode_sessions(stamp: &Stamp, changes: &[(SessionId, SessionChange)]) ->
     Form::COMMAND.encode(capacity, |out| put_sessions(stamp, changes, out))
 }
 
-fn put_sessions(stamp: &Stamp, changes: &[(SessionId, SessionChange)], out: &mut BytesMut) {
+/// What stands before so many changes of sessions.
+pub(super) fn put_sessions_head(stamp: &Stamp, count: usize, out: &mut BytesMut) {
     10_u8.put(out);
     put_stamp(stamp, out);
-    put_number(changes.len() as u64, out);
+    put_number(count as u64, out);
+}
+
+fn put_sessions(stamp: &Stamp, changes: &[(SessionId, SessionChange)], out: &mut BytesMut) {
+    put_sessions_head(stamp, changes.len(), out);
     for (session, change) in changes {
         session.put(out);
         change.put(out);

@@ -12,6 +12,7 @@
 
 mod answer;
 mod change;
+mod change_list;
 mod command;
 mod entry;
 mod event;
@@ -31,6 +32,7 @@ use thiserror::Error;
 
 use crate::{NameError, PatternError};
 
+pub use change_list::ChangeList;
 pub use command::{check_command, decode_command, encode_command, encode_sessions};
 pub use entry::{Part, decode_entry, encode_entry, encode_entry_of, read_entry};
 pub use publish::{count_publishes, encode_publishes};

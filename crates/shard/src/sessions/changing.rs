@@ -2,10 +2,13 @@
 //!
 //! Invariant: one that is refused leaves everything as it was.
 
-use std::sync::Arc;
+use std::{hint::black_box, sync::Arc};
 
 use super::{Session, SessionChange, SessionId, SessionOutcome, Sessions, Subscribed, Touched};
 use crate::{Interest, Revision, limits};
+
+/// Sessions that are fetched together before they are changed.
+pub(super) const FETCHED_TOGETHER: usize = 32;
 
 /// What a change did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +22,23 @@ pub(super) enum Effect {
 }
 
 impl Sessions {
+    /// Has the processor fetch the sessions of these hashes, all at once. They lie all over the memory: one by one, waiting for
+    /// each takes most of the time of a change.
+    pub(super) fn fetch(&self, hashes: impl Iterator<Item = u64> + Clone) {
+        self.all.fetch(hashes.clone());
+        for session in hashes.filter_map(|hash| self.all.any_of(hash)) {
+            let received = session.given.as_ref().map(|given| given.received);
+            let holders = Arc::strong_count(session);
+            black_box((
+                holders,
+                session.id,
+                received,
+                session.touched,
+                session.ended,
+            ));
+        }
+    }
+
     /// Makes a change that takes effect at `next`, and is a sign of life; what it did, or why it was not made.
     pub(super) fn change(
         &mut self,

@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use halley_shard::{
+    Command, Origin, ProducerId, Stamp, codec::decode_command, limits::SESSION_WHO_BYTES_MAX,
+};
 use tokio::sync::Semaphore;
 
 use super::*;
@@ -19,37 +22,60 @@ fn outcome(id: SessionId) -> SessionOutcome {
     }
 }
 
+/// Whose changes a shard would find in that command.
+fn sessions(changes: &ChangeList) -> Vec<SessionId> {
+    let stamp = Stamp {
+        producer: ProducerId([7; 16]),
+        sequence: 1,
+        previous: None,
+        origin: Origin::Node,
+    };
+    match decode_command(&changes.command(&stamp)) {
+        Ok(Command::Sessions { changes, .. }) => changes.iter().map(|(id, _)| *id).collect(),
+        other => panic!("{other:?}"),
+    }
+}
+
 #[test]
 fn each_is_told_its_own_outcome_wherever_commands_are_cut() {
-    for who_bytes in [0, 700, CHANGES_BYTES] {
-        let change = || SessionChange::Identify {
+    for (who_bytes, count) in [
+        (0, 1_000),
+        (0, 300),
+        (700, 1_000),
+        (SESSION_WHO_BYTES_MAX, 300),
+    ] {
+        let change = SessionChange::Identify {
             who: vec![0; who_bytes],
         };
-        let count = if who_bytes < CHANGES_BYTES { 1_000 } else { 4 };
         let (mut queue, room) = (Queue::default(), Arc::new(Semaphore::new(count + 1)));
         let wait = |count: usize| {
             let room = Arc::clone(&room).try_acquire_many_owned(count as u32);
             room.expect("there is room")
         };
-        (0..count).for_each(|one| queue.add(id(one), change(), None, None));
-        let several = (count..2 * count).map(|one| (id(one), change()));
-        let several = queue.add_all(several.collect(), wait(count));
+        (0..count).for_each(|one| queue.add(id(one), &change, None, None));
+        let mut several = Several::with_capacity(count);
+        (count..2 * count).for_each(|one| several.push(id(one), &change));
+        let several = queue.add_all(several, wait(count));
+        assert!(queue.add_all(Several::with_capacity(0), wait(0)).is_empty());
         let (answer, mut single) = oneshot::channel();
-        queue.add(id(2 * count), change(), Some(answer), Some(wait(1)));
+        queue.add(id(2 * count), &change, Some(answer), Some(wait(1)));
         assert_eq!((queue.pushed(), room.available_permits()), (count, 0));
         let mut ordered = Vec::new();
         while let Some(together) = queue.take() {
-            let changes = together.changes();
-            let bytes: usize = changes.iter().map(|(_, change)| size(change)).sum();
+            let changes = sessions(together.changes());
             assert!((1..=SESSION_CHANGES_MAX).contains(&changes.len()));
-            assert!(bytes <= CHANGES_BYTES || changes.len() == 1);
-            ordered.extend(changes.iter().map(|(id, _)| *id));
-            let outcomes = changes.iter().map(|(id, _)| outcome(*id)).collect();
+            assert!(together.changes().bytes() < CHANGES_BYTES + who_bytes + 32);
+            ordered.extend_from_slice(&changes);
+            let outcomes = changes.into_iter().map(outcome).collect();
             together.answer(&Ok(outcomes));
         }
         assert!(ordered.into_iter().eq((0..=2 * count).map(id)));
         assert_eq!((queue.pushed(), room.available_permits()), (0, count + 1));
-        assert!(several.len() > 1, "they did not fit into one command");
+        assert_eq!(
+            several.len() > 1,
+            who_bytes > 0,
+            "they fit into one command"
+        );
         let told = several
             .into_iter()
             .flat_map(|mut some| some.try_recv().expect("told"));

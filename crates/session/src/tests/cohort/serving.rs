@@ -6,7 +6,7 @@ use halley_hub::Told;
 use halley_shard::SessionId;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::{Answered, Apart, Asked, Cohort, Connecting, Kind, Left, Refused, Sessions};
+use crate::{Answered, Apart, Asked, Batch, Cohort, Connecting, Kind, Left, Refused, Sessions};
 
 /// The cohorts of one node.
 #[derive(Default)]
@@ -162,12 +162,20 @@ async fn step(cohort: &mut Cohort<Member>, comes: &mut Vec<Comes>) -> Result<(),
         }
     }
     cohort.look();
-    let Some(batch) = cohort.next(|_| false).await? else {
-        return Ok(());
-    };
+    while let Some(batch) = cohort.next(|_| false).await? {
+        let has_more = cohort.note_more(&batch, |_| false);
+        answer(cohort, &batch);
+        if !has_more {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn answer(cohort: &mut Cohort<Member>, batch: &Batch) {
     let members = cohort.len();
     for number in batch.members.iter().copied() {
-        if let Some((_, had, member)) = cohort.give(&batch, number) {
+        if let Some((_, had, member)) = cohort.give(batch, number) {
             let answered = Answered {
                 given: Told::Own(batch.events[had..].to_vec()),
                 number: batch.number,
@@ -177,7 +185,6 @@ async fn step(cohort: &mut Cohort<Member>, comes: &mut Vec<Comes>) -> Result<(),
             let _gone = waits.send(Came::Answered(answered, number, members));
         }
     }
-    Ok(())
 }
 
 fn let_go(cohort: &mut Cohort<Member>) {
