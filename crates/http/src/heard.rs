@@ -2,7 +2,7 @@
 //!
 //! Invariant: whatever hyper might see anything else in is left to it.
 
-use std::{future::poll_fn, sync::Arc, task::Poll};
+use std::{future::poll_fn, ops::Range, sync::Arc, task::Poll};
 
 use bytes::Bytes;
 use halley_net::Line;
@@ -26,6 +26,9 @@ const HEARD_MAX: usize = 16 * 1024;
 /// Fields of a head that is read here.
 const FIELDS_MAX: usize = 48;
 
+/// Digits of the size of a chunk that is read here.
+const CHUNK_DIGITS_MAX: usize = 4;
+
 /// The request that `heard` begins with, and its length.
 pub(crate) fn request(heard: &Bytes, front: &Front) -> Option<(Request<Received>, usize)> {
     let mut fields = [httparse::EMPTY_HEADER; FIELDS_MAX];
@@ -41,7 +44,8 @@ pub(crate) fn request(heard: &Bytes, front: &Front) -> Option<(Request<Received>
     let target = head.path?.as_bytes();
     let uri = Uri::from_maybe_shared(heard.slice_ref(target)).ok()?;
     let path = uri.path();
-    let is_ours = Route::find(path).is_some() || front.config().bayeux.has(path);
+    let is_route = Route::find(path).is_some();
+    let is_ours = is_route || front.config().bayeux.has(path);
     if head.version != Some(1) || !target.starts_with(b"/") || !is_ours {
         return None;
     }
@@ -51,7 +55,9 @@ pub(crate) fn request(heard: &Bytes, front: &Front) -> Option<(Request<Received>
         let value = HeaderValue::from_maybe_shared(heard.slice_ref(field.value)).ok()?;
         headers.append(name, value);
     }
-    if headers.contains_key(TRANSFER_ENCODING) || headers.contains_key(EXPECT) {
+    // As CometD's client for Node sends its messages.
+    let is_chunked = !is_route && method == Method::POST && is_only_chunked(&headers);
+    if headers.contains_key(TRANSFER_ENCODING) && !is_chunked || headers.contains_key(EXPECT) {
         return None;
     }
     let upgrades = is_upgrade(&method, &headers)?;
@@ -64,17 +70,43 @@ pub(crate) fn request(heard: &Bytes, front: &Front) -> Option<(Request<Received>
     if !connection.all(|value| value.as_bytes().split(|byte| *byte == b',').all(keeps)) {
         return None;
     }
-    let end = begin.checked_add(length(&headers)?)?;
-    if end > heard.len() {
-        return None;
-    }
-    let body = (end > begin).then(|| heard.slice(begin..end));
+    let length = if is_chunked {
+        None
+    } else {
+        Some(length(&headers)?)
+    };
+    let (body, end) = body(heard, begin, length)?;
+    let body = (!body.is_empty()).then(|| heard.slice(body));
     let mut request = Request::new(Received::Whole(body));
     *request.method_mut() = method;
     *request.uri_mut() = uri;
     *request.version_mut() = Version::HTTP_11;
     *request.headers_mut() = headers;
     Some((request, end))
+}
+
+/// Where the body is that stands in `heard` from `begin` on, and where its request ends, if all of it is there. Without a `length` it is
+/// one chunk, written plainly.
+pub(crate) fn body(
+    heard: &[u8],
+    begin: usize,
+    length: Option<usize>,
+) -> Option<(Range<usize>, usize)> {
+    if let Some(length) = length {
+        let end = begin.checked_add(length)?;
+        return (end <= heard.len()).then_some((begin..end, end));
+    }
+    let rest = heard.get(begin..)?;
+    let digits = rest
+        .iter()
+        .take(CHUNK_DIGITS_MAX)
+        .take_while(|byte| byte.is_ascii_hexdigit());
+    let (size, rest) = rest.split_at(digits.count());
+    let size = usize::from_str_radix(str::from_utf8(size).ok()?, 16).ok()?;
+    let rest = rest.strip_prefix(b"\r\n").filter(|_| size > 0)?;
+    let behind = rest.get(size..)?.strip_prefix(b"\r\n0\r\n\r\n")?;
+    let begin = heard.len() - rest.len();
+    Some((begin..begin + size, heard.len() - behind.len()))
 }
 
 /// What it comes to; nothing when its client leaves before that is known. What else is said meanwhile is added to `behind`.
@@ -128,6 +160,12 @@ fn is_upgrade(method: &Method, headers: &HeaderMap) -> Option<bool> {
     }
 }
 
+/// Whether its body comes in chunks, and nothing else is said of how it ends.
+fn is_only_chunked(headers: &HeaderMap) -> bool {
+    let codings = headers.get_all(TRANSFER_ENCODING);
+    codings.iter().eq(["chunked"]) && !headers.contains_key(CONTENT_LENGTH)
+}
+
 /// Bytes of a body; nothing where that is not said plainly.
 fn length(headers: &HeaderMap) -> Option<usize> {
     let mut lengths = headers.get_all(CONTENT_LENGTH).iter();
@@ -137,5 +175,33 @@ fn length(headers: &HeaderMap) -> Option<usize> {
             length.to_str().ok()?.parse().ok()
         }
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_one_plain_chunk_is_read_here() {
+        let whole = "head1A\r\nabcdefghijklmnopqrstuvwxyz\r\n0\r\n\r\n";
+        let read = |heard: &str| body(heard.as_bytes(), 4, None);
+        assert_eq!(read(&format!("{whole}next")), Some((8..34, whole.len())));
+        for cut in 0..whole.len() {
+            assert_eq!(read(&whole[..cut]), None, "{cut}");
+        }
+        for (plain, odd) in [
+            ("1A", "19"),
+            ("1A", "+1A"),
+            ("1A", "1A "),
+            ("1A", "1A;a=b"),
+            ("1A", "0001A"),
+            ("1A\r", "1A"),
+            ("z\r\n", "z\r\n1\r\nx\r\n"),
+            ("0\r\n", "0\r\ntrailer: a\r\n"),
+            (&whole[4..], "0\r\n\r\n0\r\n\r\n"),
+        ] {
+            assert_eq!(read(&whole.replace(plain, odd)), None, "{odd:?}");
+        }
     }
 }

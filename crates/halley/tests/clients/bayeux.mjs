@@ -3,7 +3,7 @@
 // Then some of them say everything else that they can.
 //
 // usage: node bayeux.mjs [clients=3] [seconds=16] [only=NAME] [together=1]
-//   together: sessions are served in cohorts however few they are, and all by WebSocket must have been in one
+//   together: sessions are served in cohorts however few they are, and all but those by scripts must have stayed in one
 //   HALLEY_BINARY, HALLEY_BASE_PORT: a cluster of its own; HALLEY_TEST_CLIENTS: a folder with node_modules
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -50,9 +50,10 @@ const TRANSPORTS = {
 /** The next answer with one of these texts is lost, with its connection. */
 const losing = new Set();
 
+let next = 0;
+
 /** Each connection goes to the next node that takes it. */
 async function balancer(nodes) {
-  let next = 0;
   const server = createServer((client) => {
     client.on("error", () => {});
     const attempt = (left) => {
@@ -180,7 +181,9 @@ for (const [name, [open, transport, exactly]] of Object.entries(KINDS)) {
     all.push(client);
     // One by its name, the others by patterns that overlap: both clients tell every handler that matches.
     const channels = index % 2 ? [channel] : ["/bayeux-test/*", "/bayeux-test/**"];
-    client.opening = open(url, transport, exactly, channels, ({ n }, ext) => {
+    // By an address of its own it shares no connection with others of its process.
+    const own = together ? (await balancer(nodes.nodes)).url : url;
+    client.opening = open(own, transport, exactly, channels, ({ n }, ext) => {
       client.batch.push(n);
       if (!ext?.halley?.repeat || !client.got.includes(n)) return void client.got.push(n);
       client.again += 1;
@@ -214,14 +217,14 @@ const kill = async () => {
   }
 };
 if (together) {
-  // These clients' long polls seldom come in one piece, as those of browsers do.
-  const sockets = all.filter(({ name }) => name.includes("websocket")).length;
-  let members;
+  const regulars = all.filter(({ name }) => !name.includes("scripts")).length;
+  let [members, rounds] = [0, 0];
   await until(async () => {
     await publish(0.1);
     members = (await nodes.sums("halley_sessions_together"))[""];
-    return members >= sockets;
-  }, () => `${sockets} are in cohorts, not ${members}`);
+    rounds = members >= regulars ? rounds + 1 : 0;
+    return rounds === 3;
+  }, () => `${regulars} stay in cohorts, not ${members}`);
 }
 let kills = true;
 const killing = kill().finally(() => { kills = false; });
@@ -242,6 +245,7 @@ console.log(`${all.length} clients got ${published} events each; ${again} of all
 await Promise.all(all.map(({ connection }) => connection.close()));
 for (const transport of Object.keys(TRANSPORTS)) await cometdSaysTheRest(transport);
 for (const transport of ["websocket", "long-polling"]) await fayeSaysTheRest(transport);
+if (!together) await cometdChangesItsTransport();
 close();
 await nodes.stop();
 process.exit();
@@ -284,6 +288,34 @@ async function cometdSaysTheRest(transport) {
   await until(() => got.includes(6), () => `${transport} hears again`);
   assert.equal(handshakes(), 2, transport);
   await leave();
+}
+
+/** Its application has it take the next transport each time that its node has died: the session stays, and nothing is missed. */
+async function cometdChangesItsTransport() {
+  const [channel, got, order] = ["/rest/changes", [], ["long-polling", "websocket", "callback-polling", "long-polling"]];
+  const at = [nodes.nodes[0]];
+  const own = await balancer(at);
+  const hear = (data) => got.push([data, client.getTransport().type]);
+  const { client, handshakes, close: leave } = await cometd(own.url, order[0], true, [channel], hear);
+  for (const transport of order.slice(1, -1)) client.registerTransport(transport, new TRANSPORTS[transport]());
+  const usual = client.onTransportFailure;
+  const expected = [];
+  for (const [step, transport] of order.entries()) {
+    client.onTransportFailure = (message, failure, handle) =>
+      usual.call(client, message, { ...failure, transport: client.findTransport(transport) }, handle);
+    if (step) {
+      at[0] = nodes.nodes[step];
+      nodes.kill(nodes.urls[step - 1]);
+      await nodes.whole();
+    }
+    await until(() => client.getTransport().type === transport, () => `it takes ${transport}`);
+    await tell(channel, step);
+    expected.push([step, transport]);
+    await until(() => got.length >= expected.length, () => `it hears by ${transport}`);
+  }
+  assert.deepEqual([got, handshakes()], [expected, 1]);
+  await leave();
+  own.close();
 }
 
 /** It publishes, also again where an answer is lost; when its session is gone it shakes hands again, once. */

@@ -15,6 +15,7 @@ use super::{
 use crate::{
     endpoint::bayeux::{Exchange, browser_of},
     front::{Front, HeldConnect, Manner},
+    heard,
 };
 
 /// Fields that say something of whoever asks, or that a body is none of JSON.
@@ -29,8 +30,8 @@ const FORM: &[u8] = b"application/x-www-form-urlencoded";
 /// The next request, as it came.
 pub(super) struct Heard {
     pub(super) browser: Option<String>,
-    /// With it the request ends.
     pub(super) body: Range<usize>,
+    pub(super) end: usize,
 }
 
 impl Questions<Manner> {
@@ -53,15 +54,12 @@ impl Repeated<Manner> {
             let text = std::str::from_utf8(text).unwrap_or_default();
             match what {
                 Takes::Cookies => browser = browser_of(text),
-                Takes::Length => length = text.parse::<usize>().ok(),
+                Takes::Length => length = Some(text.parse().unwrap_or(usize::MAX)),
                 Takes::Cursor => {}
             }
         })?;
-        let bytes = begin.checked_add(length?)?;
-        (bytes <= heard.len()).then_some(Heard {
-            browser,
-            body: begin..bytes,
-        })
+        let (body, end) = heard::body(heard, begin, length)?;
+        Some(Heard { browser, body, end })
     }
 }
 
@@ -86,7 +84,7 @@ impl Held {
         if !message.waits() {
             return false;
         }
-        drop(self.heard.split_to(next.body.end));
+        drop(self.heard.split_to(next.end));
         let who = Who {
             address: self.client.from.into(),
             caller: Caller::default(),
@@ -113,6 +111,7 @@ impl Held {
 /// Those of the head that `request` begins with.
 fn words(request: &[u8]) -> Option<Words> {
     let (mut at, mut blanks, mut length) = (0, Vec::new(), None);
+    let mut is_chunked = false;
     for line in request.split_inclusive(|byte| *byte == b'\n') {
         let is_first = at == 0;
         at += line.len();
@@ -137,13 +136,15 @@ fn words(request: &[u8]) -> Option<Words> {
         if TELLING.into_iter().any(is) || is("content-type") && is_form(value) {
             return None;
         }
+        is_chunked |= is("transfer-encoding") && value == b"chunked";
         let takes = match () {
             () if is("content-length") => Takes::Length,
-            () if is("cookie") => Takes::Cookies,
+            // CometD's client in Java sends the field where it has none.
+            () if is("cookie") && !value.is_empty() => Takes::Cookies,
             () => continue,
         };
         if takes == Takes::Length {
-            length = std::str::from_utf8(value).ok()?.parse::<usize>().ok();
+            length = Some(std::str::from_utf8(value).ok()?.parse().ok()?);
         }
         let begin = at - line[colon + 1..].trim_ascii_start().len();
         blanks.push(Blank {
@@ -152,9 +153,9 @@ fn words(request: &[u8]) -> Option<Words> {
         });
     }
     let of = |takes| blanks.iter().filter(|blank| blank.takes == takes).count();
-    let is_plain = of(Takes::Length) == 1 && of(Takes::Cookies) <= 1;
+    let is_plain = of(Takes::Length) == usize::from(!is_chunked) && of(Takes::Cookies) <= 1;
     // Behind its body nothing is left.
-    let is_whole = at.checked_add(length?)? == request.len();
+    let is_whole = heard::body(request, at, length)?.1 == request.len();
     (is_plain && is_whole).then(|| Words::new(&request[..at], blanks))?
 }
 
@@ -203,6 +204,7 @@ mod tests {
             "forwarded: for=192.0.2.1\r\n",
             "content-type: application/x-www-form-urlencoded; charset=utf-8\r\n",
             "content-length: 12\r\n",
+            "transfer-encoding: chunked\r\n",
             "cookie: e=f\r\n",
         ] {
             assert!(words(asked(telling).as_bytes()).is_none(), "{telling}");

@@ -78,7 +78,7 @@ impl Polls {
     /// The body of the request that is all of `heard`, and its browser, if its head is that of the last one.
     pub(crate) fn next<'a>(&self, heard: &'a [u8]) -> Option<(&'a [u8], Option<String>)> {
         let next = self.repeated.next(heard)?;
-        (next.body.end == heard.len()).then(|| (&heard[next.body], next.browser))
+        (next.end == heard.len()).then(|| (&heard[next.body], next.browser))
     }
 
     /// Has it go on by itself.

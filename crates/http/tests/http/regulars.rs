@@ -11,6 +11,9 @@ use serde_json::{Value, json};
 
 use crate::harness::{Answer, Client, Leaping, Node, PATIENCE};
 
+/// As CometD's client for Node has it.
+const CHUNKED: &str = "Transfer-Encoding: chunked\r\n";
+
 /// A client of `/a` on a connection of its own.
 pub(crate) struct Regular {
     line: Client,
@@ -50,9 +53,11 @@ impl Regular {
         (message["clientId"], message["ext"]) = (self.client.clone(), self.ext.clone());
         let (body, headers) = (json!([message]).to_string(), self.headers);
         let length = body.len();
-        format!(
-            "POST /bayeux HTTP/1.1\r\nhost: a\r\n{headers}content-length: {length}\r\n\r\n{body}"
-        )
+        let head = format!("POST /bayeux HTTP/1.1\r\nhost: a\r\n{headers}");
+        match headers {
+            CHUNKED => format!("{head}\r\n{length:x}\r\n{body}\r\n0\r\n\r\n"),
+            _ => format!("{head}content-length: {length}\r\n\r\n{body}"),
+        }
     }
 
     async fn ask(&mut self, message: Value) -> Value {
@@ -128,10 +133,11 @@ pub(crate) async fn leaping(config: HttpConfig) -> (Node, Arc<Leaping>) {
 async fn answers_are_the_same_to_the_byte() {
     for confirms in [true, false] {
         let mut told = Vec::new();
-        for together in [0, 1] {
+        for (together, headers) in [(0, ""), (1, ""), (1, CHUNKED), (1, "Cookie: \r\n")] {
             let (node, clock) = leaping(from(together)).await;
             let line = node.connect().await;
             let mut one = Regular::on(line, json!({"ack": confirms, "replay": true})).await;
+            one.headers = headers;
             clock.stop();
             let mut answers = Vec::new();
             for number in 0..12 {
@@ -146,7 +152,7 @@ async fn answers_are_the_same_to_the_byte() {
             }
             told.push(answers);
         }
-        assert_eq!(told[0], told[1]);
+        told.iter().for_each(|one| assert_eq!(one, &told[0]));
     }
 }
 
