@@ -8,6 +8,7 @@ use std::{collections::BTreeMap, rc::Rc, time::Duration};
 
 use halley_env::Rng as _;
 use halley_hub::Delivery;
+use halley_log::{ReadAnswer, ReadQuery, ShardLog};
 use halley_session::{Answered, Asked, Cohort, Habits, Name, Refused};
 use halley_shard::{
     Budget, ChannelName, ChannelPattern, ClientAddress, Interest, Retained as _, Revision,
@@ -56,6 +57,8 @@ struct Client {
     has_waited: bool,
     /// The newest event of each channel, or what was told to be gone.
     heard: BTreeMap<ChannelName, u64>,
+    /// It was told of a gap whose end is not known.
+    has_open_gap: bool,
 }
 
 impl Client {
@@ -85,6 +88,7 @@ impl Client {
             failed: true,
             has_waited: false,
             heard: BTreeMap::new(),
+            has_open_gap: false,
         }
     }
 
@@ -221,38 +225,72 @@ impl Client {
                         let heard = self.heard.entry(name.clone()).or_insert(gone);
                         *heard = gone.max(*heard);
                     }
-                    (Interest::Channel(name), None) => drop(self.heard.remove(name)),
-                    (Interest::Pattern(_), _) => self.heard.clear(),
+                    (subject, _) => {
+                        self.heard.retain(|channel, _| match subject {
+                            Interest::Channel(name) => name != channel,
+                            Interest::Pattern(_) => false,
+                        });
+                        self.has_open_gap = true;
+                    }
                 },
             }
         }
         Ok(())
     }
 
-    /// Whether it has heard of the newest event of every channel that it has heard of.
+    /// Whether it has heard of the newest event of every channel that it reads, unless that is older than its subscription.
     async fn has_all(&self) -> Result<(), String> {
         let Some(log) = self.broker.nodes.iter().find_map(|node| node.log()) else {
             return Ok(());
         };
-        for (channel, heard) in &self.heard {
-            if !self.interests.iter().any(|one| one.matches(channel)) {
-                return Err(format!("{} got {channel}", self.who()));
-            }
-            let shard = self.broker.plan.shards.shard_of(channel.hash64());
+        let (who, shards) = (self.who(), self.broker.plan.shards);
+        let reads = |channel: &ChannelName| self.interests.iter().any(|one| one.matches(channel));
+        if let Some(channel) = self.heard.keys().find(|channel| !reads(channel)) {
+            return Err(format!("{who} got {channel}"));
+        }
+        let starts = self.starts(log.as_ref()).await;
+        let channels = (0..self.broker.plan.channels).map(publishers::channel);
+        for channel in channels.filter(reads) {
+            let shard = shards.shard_of(channel.hash64());
             let at_least = log.barrier(shard, WAIT).await.unwrap_or(Revision::ZERO);
-            let all = readers::history(log.as_ref(), shard, channel, at_least, WAIT).await;
+            let all = readers::history(log.as_ref(), shard, &channel, at_least, WAIT).await;
             let all = all.ok().flatten().unwrap_or_default();
-            let newest = all.into_iter().rev().find_map(|item| match item {
-                halley_shard::Item::Event(event) => Some(event.offset().get()),
+            let Some(newest) = all.into_iter().rev().find_map(|item| match item {
+                halley_shard::Item::Event(event) => Some(event),
                 halley_shard::Item::Gap(_) => None,
-            });
-            if newest.is_some_and(|newest| newest > *heard) {
-                let newest = newest.unwrap_or_default();
-                let who = self.who();
-                return Err(format!("{who} heard {channel} up to {heard}, not {newest}"));
+            }) else {
+                continue;
+            };
+            let start = starts.get(usize::from(shard.get()));
+            let is_new = start.is_some_and(|start| newest.revision() > *start);
+            let newest = newest.offset().get();
+            match self.heard.get(&channel) {
+                Some(heard) if newest > *heard => {
+                    return Err(format!("{who} heard {channel} up to {heard}, not {newest}"));
+                }
+                None if is_new && !self.has_open_gap => {
+                    return Err(format!("{who} heard nothing of {channel}, not {newest}"));
+                }
+                _ => {}
             }
         }
         Ok(())
+    }
+
+    /// Behind what its subscriptions begin in each shard; nothing where that cannot be read.
+    async fn starts(&self, log: &dyn ShardLog) -> Vec<Revision> {
+        let shard = self.broker.plan.shards.shard_of(self.name.id.hash64());
+        let at_least = log.barrier(shard, WAIT).await.unwrap_or(Revision::ZERO);
+        let query = ReadQuery::Session(self.name.id);
+        let Ok(ReadAnswer::Session {
+            session: Some(session),
+            ..
+        }) = log.read(shard, query, at_least, WAIT).await
+        else {
+            return Vec::new();
+        };
+        let last = session.subscriptions.last();
+        last.map(|one| one.starts.clone()).unwrap_or_default()
     }
 }
 

@@ -11,17 +11,17 @@ const MORE: u64 = 10_000;
 /// Of memory, for a session with its waiting request.
 const BYTES_EACH: u64 = 2_048;
 
-/// Clients that confirm, of a channel of their own, with an event every so many seconds until they are told to end.
+/// Clients that confirm, of a channel of their own, with events until they are told to end.
 struct Crowd {
     bench: Process,
     result: Scratch,
 }
 
 impl Crowd {
-    /// Waits until so many `events` were published for them.
-    async fn gather(node: &Announced, (readers, seconds): (u64, f64), events: u64) -> Self {
+    /// Waits until so many `events` were published for them, at this `pace`.
+    async fn gather(node: &Announced, (readers, pace): (u64, &str), events: u64) -> Self {
         let mut command = halley(&["bench", "subscribe", "--transport=bayeux", "--output=json"]);
-        command.args(["--seconds=600", &format!("--rate={}", 1.0 / seconds)]);
+        command.args(["--seconds=600", pace]);
         command.args([
             format!("--readers={readers}"),
             format!("--below=/{readers}"),
@@ -59,11 +59,15 @@ impl Crowd {
     }
 }
 
+/// The sum of all metrics that begin with `name`.
 async fn metric(node: &Announced, name: &str) -> u64 {
     let metrics = http::get(node.ops, "/metrics", &[]).await.expect("metrics");
     let text = String::from_utf8_lossy(&metrics.body);
-    let value = text.lines().find_map(|line| line.strip_prefix(name));
-    value.map_or(0, |value| value.trim().parse().expect("a count"))
+    let values = text.lines().filter(|line| line.starts_with(name));
+    let values = values.filter_map(|line| line.rsplit_once(' '));
+    values
+        .map(|(_, value)| value.parse::<u64>().expect("a count"))
+        .sum()
 }
 
 #[tokio::test]
@@ -72,10 +76,10 @@ async fn a_thousand_lose_nothing_and_ten_thousand_more_take_two_kibibytes_each()
     let node = &dev.nodes[0];
     bench::sessions_are_served(node).await;
     let process = halley_load::Process { pid: node.pid };
-    let users = Crowd::gather(node, (USERS, 1.0), 4).await;
+    let users = Crowd::gather(node, (USERS, "--rate=1"), 4).await;
     let settled = process.steady_memory(Duration::from_secs(1));
     let before = settled.expect("it runs").resident;
-    let more = Crowd::gather(node, (MORE, 5.0), 2).await;
+    let more = Crowd::gather(node, (MORE, "--rate=0.2"), 2).await;
     // What their coming took is given back by and by.
     until("no more than their share of memory", async || {
         let now = process.memory().expect("it runs").resident;
@@ -84,6 +88,25 @@ async fn a_thousand_lose_nothing_and_ten_thousand_more_take_two_kibibytes_each()
     })
     .await;
     more.end(MORE).await;
+    users.end(USERS).await;
+    assert_eq!(dev.stop().await.code(), Some(0));
+}
+
+#[tokio::test]
+async fn a_thousand_events_for_a_thousand_that_confirm_add_nothing_to_the_log() {
+    const EVENTS: u64 = 1_000;
+    /// Of a client that is given events the log notes where it is, this often.
+    const NOTED_SECONDS: u64 = 30;
+    let dev = Dev::told(1, 0, &["--no-stocks"], &[]).await;
+    let node = &dev.nodes[0];
+    bench::sessions_are_served(node).await;
+    let began = tokio::time::Instant::now();
+    let users = Crowd::gather(node, (USERS, "--window=100"), EVENTS).await;
+    let attached = metric(node, "halley_session_changes_total{change=\"attach\"}").await;
+    let changes = metric(node, "halley_session_changes_total").await;
+    let notes = USERS * (began.elapsed().as_secs() / NOTED_SECONDS);
+    assert_eq!(attached, USERS);
+    assert!(changes <= attached + notes, "{changes} changes");
     users.end(USERS).await;
     assert_eq!(dev.stop().await.code(), Some(0));
 }

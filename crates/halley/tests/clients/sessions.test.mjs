@@ -23,9 +23,11 @@ after(() => nodes.stop());
 const changes = () => nodes.sums("halley_session_changes_total", "change");
 
 test("neither handshakes nor deliveries to clients that confirm are written to the log", async () => {
-  const idle = await open();
   const before = await changes();
-  for (let count = 0; count < 300; count += 1) await say(COMETD);
+  await Promise.all(Array.from({ length: 20 }, async () => {
+    for (let count = 0; count < 500; count += 1) assert.ok((await say(COMETD))[0].successful);
+  }));
+  const idle = await open();
   await say(connect(idle, now));
   await say({ channel: "/sessions/nobody", clientId: idle, data: 1 });
   assert.deepEqual(await changes(), before);
