@@ -104,7 +104,8 @@ async fn a_thousand_events_for_a_thousand_that_confirm_add_nothing_to_the_log() 
     let users = Crowd::gather(node, (USERS, "--window=100"), EVENTS).await;
     let attached = metric(node, "halley_session_changes_total{change=\"attach\"}").await;
     let changes = metric(node, "halley_session_changes_total").await;
-    let notes = USERS * (began.elapsed().as_secs() / NOTED_SECONDS);
+    // One whose next request overtakes its note is noted again.
+    let notes = 3 * USERS * (began.elapsed().as_secs() / NOTED_SECONDS);
     assert_eq!(attached, USERS);
     assert!(changes <= attached + notes, "{changes} changes");
     users.end(USERS).await;

@@ -301,14 +301,13 @@ async function cometdChangesItsTransport() {
   const usual = client.onTransportFailure;
   const expected = [];
   for (const [step, transport] of order.entries()) {
-    client.onTransportFailure = (message, failure, handle) =>
-      usual.call(client, message, { ...failure, transport: client.findTransport(transport) }, handle);
-    if (step) {
+    client.onTransportFailure = (message, failure, handle) => {
       at[0] = nodes.nodes[step];
-      nodes.kill(nodes.urls[step - 1]);
-      await nodes.whole();
-    }
+      usual.call(client, message, { ...failure, transport: client.findTransport(transport) }, handle);
+    };
+    if (step) nodes.kill(nodes.urls[step - 1]);
     await until(() => client.getTransport().type === transport, () => `it takes ${transport}`);
+    await nodes.whole();
     await tell(channel, step);
     expected.push([step, transport]);
     await until(() => got.length >= expected.length, () => `it hears by ${transport}`);
