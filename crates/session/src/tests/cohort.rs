@@ -270,7 +270,9 @@ async fn who_is_not_given_the_batch_that_the_log_has_noted_hears_that_he_failed(
     cohort.release_others();
     assert!(cohort.left().is_empty());
     cohort.numbers().for_each(|number| cohort.release(number));
-    for left in cohort.left() {
+    let all = cohort.left();
+    assert_eq!(all.len(), SESSION_CHANGES_MAX + 1);
+    for left in all {
         let answered = left.connecting.expect("it waits").answer().await;
         assert!(matches!(answered, Err(Refused::Log(_))), "{answered:?}");
     }
