@@ -46,12 +46,15 @@ struct State {
     capacity: u64,
     /// Bytes that may be used of them, which nothing shows.
     quota: u64,
+    /// It tells that it has none.
+    rules_out_quota: bool,
     /// Files held by a lock, by number.
     locked: BTreeSet<u64>,
     /// Counts power cuts: what was opened in an earlier one is dead.
     generation: u64,
     operations: u64,
     uncached: u64,
+    looks: u64,
     /// The number of operations after which everything fails.
     fails_after: Option<u64>,
     /// Nothing more can be opened.
@@ -67,10 +70,12 @@ impl State {
             inodes: 0,
             capacity,
             quota: u64::MAX,
+            rules_out_quota: false,
             locked: BTreeSet::new(),
             generation: 0,
             operations: 0,
             uncached: 0,
+            looks: 0,
             fails_after: None,
             out_of_descriptors: false,
         }
@@ -191,6 +196,11 @@ impl MemoryDisk {
         state.quota = free.map_or(u64::MAX, |free| used.saturating_add(free));
     }
 
+    /// Says from now on that it [has no quota](Disk::may_have_quota).
+    pub fn rule_out_quota(&self) {
+        self.state().rules_out_quota = true;
+    }
+
     /// Leaves room for `free` bytes beyond what is there.
     pub fn fill(&self, free: u64) {
         let mut state = self.state();
@@ -239,6 +249,12 @@ impl MemoryDisk {
         self.state().uncached
     }
 
+    /// How often it was asked for its [space](Disk::space).
+    #[must_use]
+    pub fn looks(&self) -> u64 {
+        self.state().looks
+    }
+
     /// Damages a file that is there: flips its bit number `bit`; beyond its end nothing happens.
     ///
     /// # Errors
@@ -280,6 +296,7 @@ impl MemoryDisk {
         };
         let mut copied = State::empty(state.capacity);
         copied.quota = state.quota;
+        copied.rules_out_quota = state.rules_out_quota;
         copied.written = state.written.clone();
         copied.durable = state.durable.clone();
         copied.journal = state.journal.clone();
@@ -387,7 +404,8 @@ impl Disk for MemoryDisk {
     }
 
     fn space(&self, directory: &Path) -> io::Result<Space> {
-        let state = self.state();
+        let mut state = self.state();
+        state.looks += 1;
         state.alive()?;
         if !state.written.has_dir(&tidy(directory)) {
             return Err(ErrorKind::NotFound.into());
@@ -396,6 +414,10 @@ impl Disk for MemoryDisk {
             total: state.capacity,
             available: state.capacity.saturating_sub(state.used()),
         })
+    }
+
+    fn may_have_quota(&self, _directory: &Path) -> bool {
+        !self.state().rules_out_quota
     }
 
     fn try_room(&self, _path: &Path, bytes: u64) -> io::Result<()> {

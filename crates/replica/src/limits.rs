@@ -37,6 +37,12 @@ pub(crate) const COPY_FORWARD_BYTES_MAX: u64 = 4 * 1024 * 1024;
 pub(crate) const PINNED_SEGMENTS_MAX: u64 = 4;
 /// How often the keeper of a node looks at what is due.
 pub(crate) const KEEP_EVERY: Duration = Duration::from_millis(250);
+/// A node without peers looks so many times less often while it is calm.
+pub(crate) const CALM_STEPS: u32 = 4;
+/// Its logs change by less than this part of what makes a snapshot due then, from one such look to the next.
+pub(crate) const CALM_PART_OF_SNAPSHOT: u64 = 64;
+/// And its disk has so many bytes more than must be free.
+pub(crate) const CALM_FREE_BYTES: u64 = 1024 * 1024 * 1024;
 /// Least time that one question to another node may take.
 pub(crate) const ASK_MIN: Duration = Duration::from_millis(500);
 /// How long opening a stream may take.
@@ -55,6 +61,7 @@ pub(crate) const APPEND_ANSWER_MAX: Duration = Duration::from_secs(3);
 
 const _: () = assert!(PACK_PUBLISHES_WORTH <= PACK_PUBLISHES_MAX);
 const _: () = assert!(PACK_BYTES_MAX < READ_BYTES);
+const _: () = assert!(KEEP_EVERY.as_millis() * CALM_STEPS as u128 == TICK_EVERY.as_millis());
 const _: () = assert!(PROPOSALS_BYTES_MAX > (PACK_BYTES_MAX * IN_FLIGHT_MAX) as u64);
 /// How long one question to a leader may take.
 pub(crate) const ASK_MAX: Duration = Duration::from_secs(2);

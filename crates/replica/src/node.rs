@@ -13,6 +13,7 @@ mod gone;
 mod hints;
 mod keeper;
 mod levels;
+mod pace;
 mod reach;
 mod routing;
 mod space;
@@ -85,6 +86,8 @@ pub(crate) struct Node {
     scarce: Mutex<Option<Scarce>>,
     /// Free bytes of the disk, as last seen.
     free: AtomicU64,
+    /// It looks at what is due less often.
+    calm: AtomicBool,
     /// It gives its leaderships away and takes none.
     handing_over: AtomicBool,
     /// Another node has its place in a shard.
@@ -190,6 +193,7 @@ impl Node {
             relieved: AtomicBool::new(true),
             scarce: Mutex::default(),
             free: AtomicU64::new(0),
+            calm: AtomicBool::new(false),
             handing_over: AtomicBool::new(false),
             has_left: AtomicBool::new(false),
             closing: AtomicBool::new(false),

@@ -11,7 +11,7 @@ use std::{
 
 use halley_env::{Disk, DiskLock, Space, is_full};
 
-use crate::{DiskBounds, StartError};
+use crate::{DiskBounds, StartError, limits::CALM_FREE_BYTES};
 
 mod scarce;
 
@@ -36,6 +36,8 @@ const TRIAL_EVERY_WITHOUT: u32 = 240;
 /// Proposals stop below so many free inodes, or a tenth of all when that is less. A node needs one now and then: for a
 /// segment of its log, a snapshot, a record that is replaced.
 const INODES_MIN: u64 = 1_024;
+/// So many are far more than is needed.
+const INODES_AMPLE: u64 = 16 * INODES_MIN;
 
 /// The directory of a node, locked: `<data>/{lock, ballast, node/}`.
 #[derive(Debug)]
@@ -45,12 +47,14 @@ pub(crate) struct DataRoom {
     bounds: DiskBounds,
     /// Bytes of the ballast that lie there.
     ballast: u64,
-    /// Looks so far.
+    /// Looks since the last trial, with those that were skipped.
     looks: u32,
     /// Whether there may be a quota, as far as the disk tells.
     has_quota: bool,
     /// What the last trial left of the room that is shown.
     quota: Quota,
+    /// See [`DataRoom::is_ample`].
+    is_ample: bool,
 }
 
 /// What a quota leaves, as far as it was tried.
@@ -151,9 +155,10 @@ impl DataRoom {
             data: data.to_owned(),
             bounds,
             ballast: 0,
-            looks: 0,
+            looks: u32::MAX,
             has_quota: true,
             quota: Quota::Enough,
+            is_ample: false,
         };
         room.create_node()?;
         if room
@@ -210,6 +215,7 @@ impl DataRoom {
     /// # Errors
     /// What the operating system says.
     pub(crate) fn look(&mut self, was_full: bool) -> io::Result<Seen> {
+        self.is_ample = false;
         let space = self.disk.space(&self.data)?;
         let inodes = self.disk.files(&self.data)?;
         let every = if self.has_quota || self.quota != Quota::Enough {
@@ -217,11 +223,12 @@ impl DataRoom {
         } else {
             TRIAL_EVERY_WITHOUT
         };
-        if self.looks.is_multiple_of(every) {
+        if self.looks >= every {
             self.has_quota = self.disk.may_have_quota(&self.data);
             self.quota = self.try_quota(space, was_full)?;
+            self.looks = 0;
         }
-        self.looks = self.looks.wrapping_add(1);
+        self.looks += 1;
         let seen = self.judge(space, inodes, was_full);
         let path = self.data.join(BALLAST);
         let wanted = ballast_size(self.bounds, space.total);
@@ -236,7 +243,22 @@ impl DataRoom {
             }
             Fill::Free | Fill::Full | Fill::Brim => {}
         }
+        self.is_ample = seen.fill == Fill::Free
+            && seen.free >= threshold(self.bounds, space.total) + CALM_FREE_BYTES
+            && seen.inodes.is_none_or(|free| free >= INODES_AMPLE)
+            && !self.has_quota
+            && self.ballast >= wanted;
         Ok(seen)
+    }
+
+    /// So many looks were left out: the next trial is no later for that.
+    pub(crate) fn skip(&mut self, looks: u32) {
+        self.looks = self.looks.saturating_add(looks);
+    }
+
+    /// Whether the last look found far more room than is needed, no sign of a quota, and the whole ballast.
+    pub(crate) fn is_ample(&self) -> bool {
+        self.is_ample
     }
 
     fn judge(&self, space: Space, inodes: Option<Space>, was_full: bool) -> Seen {

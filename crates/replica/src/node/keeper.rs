@@ -30,7 +30,7 @@ impl Node {
         let started = clock.monotonic();
         let (mut ticked, mut spread) = (started, started);
         let mut compared = false;
-        let mut asked = Asked::default();
+        let (mut asked, mut logged) = (Asked::default(), 0);
         loop {
             self.look_at_disk().await;
             self.keep_logs(&mut asked).await;
@@ -43,7 +43,7 @@ impl Node {
                 }
             }
             let now = clock.monotonic();
-            if now >= ticked + limits::TICK_EVERY {
+            if self.is_calm() || now >= ticked + limits::TICK_EVERY {
                 ticked = now;
                 for shard in self.shards().iter().filter(|shard| shard.group.leads()) {
                     self.keep_shard(shard);
@@ -64,7 +64,8 @@ impl Node {
                 spread = now;
                 self.spread_leaders().await;
             }
-            clock.next(limits::KEEP_EVERY).await;
+            self.choose_pace(&mut logged);
+            self.next_look().await;
         }
     }
 

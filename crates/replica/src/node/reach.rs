@@ -122,7 +122,7 @@ impl Node {
             }
             self.count_members(&there);
             self.tell_obstacle(now);
-            self.env.clock.next(limits::KEEP_EVERY).await;
+            self.next_look().await;
         }
     }
 

@@ -56,6 +56,7 @@ impl Node {
             return;
         };
         let was_full = self.full.load(Ordering::Acquire);
+        room.skip(self.steps_of_a_look() - 1);
         let looking = move || (room.look(was_full), room);
         let (looked, room) = away(self.env.spawn.as_ref(), looking).await;
         *held(&self.room) = Some(room);
