@@ -275,7 +275,11 @@ impl<T: Clone> Ordered<T> {
             Arc::make_mut(last.get_mut())[0].0 = to;
             return;
         }
-        let moved = self.remove(from);
+        // Those that are moved again and again mostly come in the same order.
+        let moved = match self.first() {
+            Some((first, _)) if first == from => self.pop_first().map(|(_, value)| value),
+            _ => self.remove(from),
+        };
         self.insert(to, moved.unwrap_or_else(value));
     }
 

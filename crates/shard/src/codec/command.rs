@@ -9,7 +9,7 @@ use super::{
         put_number, reserve, take_bounded, take_byte, take_fixed, take_flag, take_number, take_text,
     },
     publish::{self, put_publish, read_publish},
-    sessions::{take_fixed_16, take_places},
+    sessions::{pass_change, take_fixed_16, take_places},
 };
 use crate::{
     ChannelName, Command, IdempotencyKey, Origin, ProducerId, SessionChange, SessionId, Settings,
@@ -200,23 +200,22 @@ fn take_changes(input: &mut Bytes) -> Result<Vec<OfSession>, DecodeError> {
     let count = count_changes(input)?;
     let mut changes = reserve(count, input);
     for _ in 0..count {
-        changes.push(take_change(input)?);
+        changes.push((SessionId::take(input)?, SessionChange::take(input)?));
     }
     Ok(changes)
 }
 
-/// Reads them and keeps none: each has the memory of the one before.
+/// Reads them and keeps none.
 fn pass_changes(input: &mut Bytes) -> Result<Vec<OfSession>, DecodeError> {
-    (0..count_changes(input)?).try_for_each(|_| take_change(input).map(drop))?;
+    for _ in 0..count_changes(input)? {
+        SessionId::take(input)?;
+        pass_change(input)?;
+    }
     Ok(Vec::new())
 }
 
 fn count_changes(input: &mut Bytes) -> Result<usize, DecodeError> {
     take_bounded(input, "changes of sessions", limits::SESSION_CHANGES_MAX)
-}
-
-fn take_change(input: &mut Bytes) -> Result<OfSession, DecodeError> {
-    Ok((SessionId::take(input)?, SessionChange::take(input)?))
 }
 
 pub(super) fn put_stamp(stamp: &Stamp, out: &mut BytesMut) {

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf as _, BufMut, Bytes, BytesMut};
 
 use super::{
     Codec, DecodeError,
     primitive::{
-        put_bytes, put_number, reserve, take_bounded, take_byte, take_bytes, take_count,
-        take_fixed, take_flag, take_number, take_text,
+        borrow_text, put_bytes, put_number, reserve, take_bounded, take_byte, take_bytes,
+        take_count, take_fixed, take_flag, take_number, take_text,
     },
 };
 use crate::{
@@ -18,6 +18,10 @@ use crate::{
 };
 
 const INTERESTS_MAX: usize = limits::SUBSCRIPTION_CHANNELS_MAX + limits::SUBSCRIPTION_PATTERNS_MAX;
+/// Places of a batch, which may have one more than there are shards.
+const GIVEN_PLACES_MAX: usize = limits::SHARDS_MAX as usize + 1;
+/// The variant of [`SessionChange::Give`].
+const GIVE: u8 = 5;
 
 pub(super) fn put_fixed_16(bytes: &[u8; 16], out: &mut BytesMut) {
     out.put_slice(bytes);
@@ -46,9 +50,9 @@ pub(super) fn take_places(input: &mut Bytes) -> Result<Places, DecodeError> {
     take_list(input, "places", usize::from(limits::SHARDS_MAX))
 }
 
-/// The same of a batch, which may have one more.
+/// The same of a batch.
 fn take_given(input: &mut Bytes) -> Result<Places, DecodeError> {
-    take_list(input, "places", usize::from(limits::SHARDS_MAX) + 1)
+    take_list(input, "places", GIVEN_PLACES_MAX)
 }
 
 fn take_list<T: Codec>(
@@ -151,7 +155,7 @@ impl Codec for SessionChange {
                 interests.put(out);
             }
             Self::Give { given, after } => {
-                5_u8.put(out);
+                GIVE.put(out);
                 given.put(out);
                 after.put(out);
             }
@@ -178,7 +182,7 @@ impl Codec for SessionChange {
             4 => Self::Detach {
                 interests: take_interests(input)?,
             },
-            5 => Self::Give {
+            GIVE => Self::Give {
                 given: Given::take(input)?,
                 after: Received::take(input)?,
             },
@@ -190,6 +194,21 @@ impl Codec for SessionChange {
             found => return Err(DecodeError::Variant { what: WHAT, found }),
         })
     }
+}
+
+/// Reads a change as [`SessionChange::take`] does, and keeps nothing. Most give a batch: nothing is made of those.
+pub(super) fn pass_change(input: &mut Bytes) -> Result<(), DecodeError> {
+    let Some((&GIVE, mut rest)) = input.split_first() else {
+        return SessionChange::take(input).map(drop);
+    };
+    borrow_text(&mut rest, "request", limits::REQUEST_BYTES_MAX)?;
+    input.advance(input.len() - rest.len());
+    Received::take(input)?;
+    for _from_and_to in 0..2 {
+        let count = take_bounded(input, "places", GIVEN_PLACES_MAX)?;
+        (0..count).try_for_each(|_| Revision::take(input).map(drop))?;
+    }
+    Received::take(input).map(drop)
 }
 
 impl Codec for SessionOutcome {

@@ -76,8 +76,9 @@ fn numbers_stay_in_order_whatever_the_order_of_calls() {
                 assert_eq!(ordered.remove(number), model.remove(&number));
             } else if random(4) == 0 {
                 let last = model.last_key_value().map_or(0, |(last, _)| *last);
-                // Often the last one itself, which may be the only one.
-                let from = if random(2) == 0 { last } else { number };
+                let first = model.first_key_value().map_or(0, |(first, _)| *first);
+                // Often the first or the last one, which may be the only one.
+                let from = [first, last, number][random(3) as usize];
                 let value = model.remove(&from).unwrap_or(step);
                 let to = (last + 1).min(3_999);
                 ordered.move_last(from, to, || step);
