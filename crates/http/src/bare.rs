@@ -3,10 +3,7 @@
 //!
 //! Invariant: no answer of this room looks like one of those: refusals of ours always have a body.
 
-use std::{
-    io::Write as _,
-    time::{Duration, SystemTime},
-};
+use std::time::{Duration, SystemTime};
 
 use halley_wire::{Code, Rejection, answer::problem};
 use httpdate::HttpDate;
@@ -48,7 +45,9 @@ pub(crate) fn write_with_body(undated_head: &[u8], date: &str, body: &[&[u8]], o
     out.reserve(undated_head.len() + date.len() + LENGTH_BYTES + length);
     out.extend_from_slice(undated_head);
     out.extend_from_slice(date.as_bytes());
-    write!(out, "content-length: {length}\r\n\r\n").expect("there is room");
+    out.extend_from_slice(b"content-length: ");
+    out.extend_from_slice(itoa::Buffer::new().format(length).as_bytes());
+    out.extend_from_slice(b"\r\n\r\n");
     body.iter().for_each(|part| out.extend_from_slice(part));
 }
 

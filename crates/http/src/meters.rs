@@ -12,6 +12,8 @@ use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
 
 /// Why most polls end.
 pub(crate) const ANSWERED: &str = "answered";
+/// Why a reader ends, unless another reason is given.
+const BY_CLIENT: &str = "client";
 
 /// Everything counted per transport, and the way of events to it.
 #[derive(Clone, Debug)]
@@ -55,9 +57,19 @@ struct Handles {
 #[derive(Debug)]
 pub(crate) struct Held {
     transport: Transport,
-    reason: &'static str,
+    /// Why it will end; nothing once that is counted.
+    reason: Option<&'static str>,
     /// Its place in the quota of its client, where its subscription may be given up for another one.
     counted: Option<Box<Counted>>,
+}
+
+/// What many readers of one transport have done, to be [counted](Transport::note_sums) at once.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Sums {
+    opened: u64,
+    answered: u64,
+    events: usize,
+    bytes: usize,
 }
 
 impl Meters {
@@ -83,13 +95,18 @@ impl Meters {
 
     /// A request was answered.
     pub(crate) fn note_request(&self, route: &'static str, status: u16) {
+        self.note_requests(route, status, 1);
+    }
+
+    /// So many were.
+    pub(crate) fn note_requests(&self, route: &'static str, status: u16, count: u64) {
         let known = self.requests.read().unwrap_or_else(PoisonError::into_inner);
         if let Some(counter) = known.get(&(route, status)) {
-            return counter.increment(1);
+            return counter.increment(count);
         }
         drop(known);
         let counter = counter!("halley_http_requests_total", "route" => route, "status" => status.to_string());
-        counter.increment(1);
+        counter.increment(count);
         let mut known = self
             .requests
             .write()
@@ -133,7 +150,7 @@ impl Transport {
         self.0.connections.increment(1.0);
         Held {
             transport: self.clone(),
-            reason: "client",
+            reason: Some(BY_CLIENT),
             counted: None,
         }
     }
@@ -142,6 +159,25 @@ impl Transport {
     pub(crate) fn note_delivered(&self, events: usize, bytes: usize) {
         self.0.deliveries.increment(events as u64);
         self.0.delivered_bytes.increment(bytes as u64);
+    }
+
+    /// Counts `sums`.
+    pub(crate) fn note_sums(&self, sums: Sums) {
+        let Sums {
+            opened,
+            answered,
+            events,
+            bytes,
+        } = sums;
+        if opened > 0 {
+            self.0.opened.increment(opened);
+            self.0.connections.increment(opened as f64);
+        }
+        if answered > 0 {
+            self.0.answered.increment(answered);
+            self.0.connections.decrement(answered as f64);
+            self.note_delivered(events, bytes);
+        }
     }
 }
 
@@ -153,18 +189,36 @@ impl Held {
 
     /// Why it will end, unless the client goes first.
     pub(crate) fn because(&mut self, reason: &'static str) {
-        self.reason = reason;
+        self.reason = Some(reason);
+    }
+
+    /// It has ended with an answer of so many events and bytes, which counts among `sums`.
+    pub(crate) fn answer(&mut self, (events, bytes): (usize, usize), sums: &mut Sums) {
+        sums.answered += u64::from(self.reason.take().is_some());
+        sums.events += events;
+        sums.bytes += bytes;
+    }
+
+    /// One that was [answered](Held::answer) is there again, which counts among `sums`.
+    pub(crate) fn open_again(&mut self, sums: &mut Sums) {
+        sums.opened += u64::from(self.reason.replace(BY_CLIENT).is_none());
+    }
+
+    /// Whether it counts as being there.
+    pub(crate) fn is_open(&self) -> bool {
+        self.reason.is_some()
     }
 }
 
 impl Drop for Held {
     fn drop(&mut self) {
+        let Some(reason) = self.reason else { return };
         let handles = &self.transport.0;
         handles.connections.decrement(1.0);
-        if self.reason == ANSWERED {
+        if reason == ANSWERED {
             return handles.answered.increment(1);
         }
-        let labels = [("transport", handles.name), ("reason", self.reason)];
+        let labels = [("transport", handles.name), ("reason", reason)];
         counter!("halley_connections_closed_total", &labels).increment(1);
     }
 }

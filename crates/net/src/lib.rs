@@ -4,6 +4,7 @@
 //! Invariant: whoever says nothing takes no seat, and makes room for those who come.
 
 mod dates;
+mod direct;
 mod door;
 mod drain;
 mod gathering;
@@ -15,6 +16,7 @@ mod seats;
 mod tls;
 
 pub use dates::Dates;
+pub use direct::{receive, send};
 pub use door::{Door, Entered, Guest, Rules, Silence};
 pub use drain::{Drain, DrainSwitch};
 pub use gathering::{Gathering, Spoke};

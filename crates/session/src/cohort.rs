@@ -7,6 +7,7 @@
 pub(crate) mod alone;
 mod answering;
 mod asking;
+mod fetching;
 mod joining;
 mod noting;
 mod recent;
@@ -30,6 +31,7 @@ use crate::{
 };
 
 pub use answering::Batch;
+pub use asking::Came;
 pub use joining::{Fit, Kind};
 use noting::Noting;
 use recent::Recent;

@@ -16,7 +16,7 @@ use halley_shard::{
 };
 
 use crate::{
-    Name, Refused, Sessions,
+    Came, Name, Refused, Sessions,
     cohort::alone::Counted,
     limits::{GONE_AFTER, NOTED_EVERY_MS, QUIET_TIME, READ_TIME},
     numbers::Shown,
@@ -80,7 +80,7 @@ pub struct Connecting {
     pub(crate) shown: Option<Shown>,
     /// When it came, and when the one before it did that it confirms, if its client says no numbers: known with the first
     /// record.
-    pub(crate) received: Option<Box<(Received, Received)>>,
+    pub(crate) received: Option<(Received, Received)>,
     /// What was found of its session already, and is not asked again.
     pub(crate) looked: Option<Box<Result<Record, Refused>>>,
     /// How far it had waited in vain when it had to begin again.
@@ -202,12 +202,11 @@ impl Connecting {
         self.looked = Some(Box::new(Err(refused)));
     }
 
-    /// Becomes the next request of its client, which has just come and is like this one otherwise.
-    pub(crate) fn ask_again(&mut self, request: &str, shown: i64) {
-        let clock = &self.sessions.env().clock;
+    /// Becomes the next request of its client, which `came` then and is like this one otherwise.
+    pub(crate) fn ask_again(&mut self, request: &str, shown: i64, came: Came) {
         request.clone_into(&mut self.asked.request);
         (self.asked.shown, self.quiet) = (shown, None);
-        (self.began, self.node_ms) = (clock.monotonic(), clock.wall_ms());
+        (self.began, self.node_ms) = (came.monotonic, came.wall_ms);
         (self.received, self.word, self.is_answered) = (None, OwnWord::default(), false);
     }
 
@@ -390,8 +389,7 @@ impl Connecting {
 
     /// When it came, once that is known; of a client that confirms it does not matter.
     pub(crate) fn received(&self) -> Received {
-        let received = self.received.as_deref();
-        received.map(|(received, _)| *received).unwrap_or_default()
+        self.received.unwrap_or_default().0
     }
 
     /// The last batch, if it has arrived with this request, and does not follow a failure.

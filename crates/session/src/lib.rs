@@ -24,7 +24,7 @@ mod sessions;
 mod settling;
 mod waiting;
 
-pub use cohort::{Apart, Batch, Cohort, Fit, Kind, Left};
+pub use cohort::{Apart, Batch, Came, Cohort, Fit, Kind, Left};
 pub use connect::{Answered, Asked, Connecting};
 pub use name::{Habits, Name};
 pub use replay::Begins;

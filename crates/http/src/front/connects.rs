@@ -47,16 +47,22 @@ impl Manner {
     pub(crate) fn written(&self, front: &Front, list: &[u8]) -> Bytes {
         let (date, mut whole) = (bare::date_line(front.env.clock.wall_ms()), Vec::new());
         self.write(front, &date, &[list], &mut whole);
+        Self::note_written(front, 1);
         whole.into()
     }
 
-    /// Appends that, of a list in parts.
+    /// Counts so many answers.
+    pub(crate) fn note_written(front: &Front, count: u64) {
+        let status = StatusCode::OK.as_u16();
+        front.meters.note_requests(LABEL, status, count);
+    }
+
+    /// Appends that, of a list in parts; it is still to be [counted](Manner::note_written).
     pub(crate) fn write(&self, front: &Front, date: &str, list: &[&[u8]], out: &mut Vec<u8>) {
         let head = self.head.get_or_init(|| {
             let answer = front.complete(&self.asked, in_json(Vec::new()));
             bare::undated_head(&answer, false).into()
         });
-        front.meters.note_request(LABEL, StatusCode::OK.as_u16());
         bare::write_with_body(head, date, list, out);
     }
 }

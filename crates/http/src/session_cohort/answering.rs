@@ -3,9 +3,9 @@
 //! Invariant: a member is told, to the byte, what it would be told by itself. One that takes less than all of it leaves with the
 //! rest.
 
-use std::time::Duration;
+use std::{mem::take, time::Duration};
 
-use halley_session::Batch;
+use halley_session::{Batch, Cohort};
 use halley_wire::bayeux::UsualAnswer;
 
 use super::{
@@ -16,8 +16,12 @@ use crate::{
     bare,
     carrier::websocket::frames,
     endpoint::bayeux::{usual_answer, write_events},
+    front::Manner,
     limits::{ANSWERS_TOGETHER, SLICE_TIME, TOGETHER_BYTES},
+    meters::Sums,
 };
+
+const FETCHED_TOGETHER: usize = Cohort::<Member>::FETCHED_TOGETHER;
 
 /// What the answers of a batch are made of.
 struct Parts {
@@ -29,6 +33,9 @@ struct Parts {
     whole: Vec<u8>,
     /// Whose each is, and where it ends.
     made: Vec<(usize, usize)>,
+    /// What they count for, and how many of them are those of long polls.
+    sums: Sums,
+    polls: u64,
 }
 
 impl Open {
@@ -45,12 +52,18 @@ impl Open {
             answer: usual_answer(&front, batch.number),
             whole: Vec::new(),
             made: Vec::with_capacity(ANSWERS_TOGETHER),
+            sums: Sums::default(),
+            polls: 0,
         };
-        let mut members = batch.members.iter().copied();
+        let mut members = batch.members.iter().copied().enumerate();
         while members.len() > 0 {
             let turn = front.cohorts().turn().await;
             let (now, date) = (clock.monotonic(), bare::date_line(clock.wall_ms()));
-            for (count, number) in (1..).zip(&mut members) {
+            for (count, (index, number)) in (1..).zip(&mut members) {
+                if index % FETCHED_TOGETHER == 0 {
+                    let next = batch.members[index..].iter().take(FETCHED_TOGETHER);
+                    self.cohort.fetch(next.copied(), Member::fetch);
+                }
                 let is_unusual = |member: &mut Member| match batch.number {
                     Some(_) => member.is_unusual(now),
                     // The log has noted its batch: only the end of its right keeps it from that.
@@ -91,12 +104,18 @@ impl Open {
             Way::Socket(_) => frames::text_of(&list, whole),
         }
         let delivered = (parts.starts.len() - had, events.len());
-        member.regular.answered(front, delivered);
+        member.regular.answered(delivered, &mut parts.sums);
+        parts.polls += u64::from(matches!(member.way, Way::Polls(_)));
         parts.made.push((number, whole.len()));
     }
 
     /// Writes the answers that are made.
     fn write(&mut self, parts: &mut Parts, now: Duration) {
+        let meters = self.front.meters();
+        meters.bayeux.note_sums(take(&mut parts.sums));
+        if parts.polls > 0 {
+            Manner::note_written(&self.front, take(&mut parts.polls));
+        }
         let mut begin = 0;
         for (number, end) in parts.made.drain(..) {
             let answer = &parts.whole[std::mem::replace(&mut begin, end)..end];

@@ -3,22 +3,27 @@
 //! Invariant: a request is taken up here only if all of it is there, nothing is behind it, and it differs from the last one in its
 //! number, what it confirms, and its cookies alone.
 
-use std::{
-    io::{ErrorKind, Read as _},
-    time::Duration,
-};
+use std::io::ErrorKind;
 
 use halley_net::Spoke;
+use halley_session::{Came, Cohort};
 use halley_wire::bayeux::Usual;
 
 use super::{
-    member::Way,
+    member::{Member, Way},
     open::{End, Open},
 };
 use crate::{
     carrier::websocket::frames,
     limits::{ANSWERS_FIRST_FROM, GATHERED_FOR, REQUEST_BYTES, TOGETHER_BYTES},
+    meters::Sums,
 };
+
+/// Requests that were read together.
+struct Together {
+    came: Came,
+    sums: Sums,
+}
 
 impl Open {
     /// Looks at all who have said something, or gone, unless many wait for events that are there; whether there were any.
@@ -49,35 +54,51 @@ impl Open {
 
     /// Reads what several have said, and then looks at that.
     fn hear_each(&mut self, spoke: &[Spoke]) {
-        let mut spoke = spoke.iter().copied();
         let (mut read, mut unmasked) = (Vec::new(), Vec::new());
-        while spoke.len() > 0 {
-            let (mut room, mut begin) = ([0; TOGETHER_BYTES + REQUEST_BYTES], 0);
-            while begin <= TOGETHER_BYTES
-                && let Some(spoke) = spoke.next()
-            {
-                if let Some(count) = self.read(spoke.number, &mut room[begin..][..REQUEST_BYTES]) {
-                    read.push((spoke, begin..begin + count));
-                    begin += count;
+        let mut room = [0; TOGETHER_BYTES + REQUEST_BYTES];
+        for some in spoke.chunks(Cohort::<Member>::FETCHED_TOGETHER) {
+            let numbers = some.iter().map(|spoke| spoke.number);
+            self.cohort.fetch(numbers, Member::fetch);
+            let mut some = some.iter().copied();
+            while some.len() > 0 {
+                let mut begin = 0;
+                while begin <= TOGETHER_BYTES
+                    && let Some(spoke) = some.next()
+                {
+                    let room = &mut room[begin..][..REQUEST_BYTES];
+                    if let Some(count) = self.read(spoke.number, room) {
+                        read.push((spoke, begin..begin + count));
+                        begin += count;
+                    }
                 }
-            }
-            let now = self.front.env().clock.monotonic();
-            for (spoke, heard) in read.drain(..) {
-                self.look_into(spoke, &room[heard], &mut unmasked, now);
+                let mut together = Together {
+                    came: Came::now(self.front.env().clock.as_ref()),
+                    sums: Sums::default(),
+                };
+                for (spoke, heard) in read.drain(..) {
+                    self.look_into(spoke, &room[heard], &mut unmasked, &mut together);
+                }
+                self.front.meters().bayeux.note_sums(together.sums);
             }
         }
     }
 
     /// How much a member has said, if there is any news: nothing at all at its end.
     fn read(&mut self, number: usize, room: &mut [u8]) -> Option<usize> {
-        match self.cohort.with(number)?.stream.read(room) {
+        match halley_net::receive(&self.cohort.with(number)?.stream, room) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => None,
             read => Some(read.unwrap_or(0)),
         }
     }
 
     /// Takes up what was `heard` of a member, or has it leave with that.
-    fn look_into(&mut self, spoke: Spoke, heard: &[u8], unmasked: &mut Vec<u8>, now: Duration) {
+    fn look_into(
+        &mut self,
+        spoke: Spoke,
+        heard: &[u8],
+        unmasked: &mut Vec<u8>,
+        together: &mut Together,
+    ) {
         let Spoke { number, ends } = spoke;
         let Some(member) = self.cohort.with(number) else {
             return;
@@ -88,14 +109,14 @@ impl Open {
             _ if !is_all => None,
             Way::Polls(polls) => polls.next(heard),
             Way::Socket(kept) => {
-                kept.signs.note_heard(now);
+                kept.signs.note_heard(together.came.monotonic);
                 if frames::are_pongs(heard) {
                     return;
                 }
                 frames::message(heard, unmasked).map(|message| (message, None))
             }
         };
-        if self.take_up(number, next, now).is_none() {
+        if self.take_up(number, next, together).is_none() {
             if let Some(member) = self.cohort.with(number) {
                 member.has_said(heard);
             }
@@ -108,7 +129,7 @@ impl Open {
         &mut self,
         number: usize,
         next: Option<(&[u8], Option<String>)>,
-        now: Duration,
+        Together { came, sums }: &mut Together,
     ) -> Option<()> {
         let front = &self.front;
         let member = self.cohort.with(number)?;
@@ -122,9 +143,12 @@ impl Open {
             }
             return None;
         };
-        let counted = member.regular.may_wait(front, browser.flatten(), now)?;
-        self.cohort.ask(number, usual.id, usual.ack).then_some(())?;
-        self.cohort.with(number)?.regular.wait(front, counted);
+        let counted = member
+            .regular
+            .may_wait(front, browser.flatten(), came.monotonic)?;
+        let is_taken = self.cohort.ask_at(number, usual.id, usual.ack, *came);
+        is_taken.then_some(())?;
+        self.cohort.with(number)?.regular.wait(counted, sums);
         Some(())
     }
 }

@@ -1,6 +1,6 @@
 //! A connection while it is a cohort's, and its ways in and out.
 
-use std::{io::Write as _, net::TcpStream, time::Duration};
+use std::{hint::black_box, net::TcpStream, os::fd::AsRawFd as _, time::Duration};
 
 use bytes::Bytes;
 use halley_net::{Gathering, Line};
@@ -104,6 +104,16 @@ impl Comer {
 }
 
 impl Member {
+    /// Has the processor fetch its parts; see [`halley_session::Cohort::fetch`].
+    pub(super) fn fetch(&self) {
+        let way = match &self.way {
+            Way::Polls(polls) => polls.client.old_from.is_some(),
+            Way::Socket(kept) => kept.signs.is_old(Duration::ZERO),
+        };
+        black_box((self.stream.as_raw_fd(), way));
+        self.regular.fetch();
+    }
+
     /// Whether an answer that it is given `now` would have to be another than the usual one.
     pub(super) fn is_unusual(&mut self, now: Duration) -> bool {
         let is_old = match &self.way {
@@ -114,12 +124,13 @@ impl Member {
     }
 
     /// Writes `now` what is taken at once; `false` where that is not all, and it has to leave.
+    #[inline]
     pub(super) fn write(&mut self, bytes: &[u8], now: Duration) -> bool {
         if let Way::Socket(kept) = &mut self.way {
             kept.signs.note_spoke(now);
         }
         // Of an error it learns again by itself, and reads what its client has said before.
-        let count = self.stream.write(bytes).unwrap_or(0);
+        let count = halley_net::send(&self.stream, bytes).unwrap_or(0);
         if count == bytes.len() {
             return true;
         }

@@ -2,7 +2,10 @@
 //!
 //! Invariant: it is taken up here only if it confirms the last answer, and nothing else was given to its client since.
 
+use std::time::Duration;
+
 use futures_util::future::join_all;
+use halley_env::Clock;
 use halley_shard::{
     Received, Revision, SessionOutcome,
     limits::{REQUEST_BYTES_MAX, SESSION_CHANGES_MAX},
@@ -17,6 +20,25 @@ use crate::{
     recalling::{OwnWord, follows},
     sessions::Record,
 };
+
+/// When requests came that were read together, by the clocks of this node.
+#[derive(Clone, Copy, Debug)]
+pub struct Came {
+    /// See [`Clock::monotonic`].
+    pub monotonic: Duration,
+    pub(crate) wall_ms: u64,
+}
+
+impl Came {
+    /// Just now.
+    #[must_use]
+    pub fn now(clock: &dyn Clock) -> Self {
+        Self {
+            monotonic: clock.monotonic(),
+            wall_ms: clock.wall_ms(),
+        }
+    }
+}
 
 impl<T> Member<T> {
     /// Whether the log has taken what it was told of this client, as far as that is known.
@@ -38,6 +60,12 @@ impl<T> Cohort<T> {
     /// Takes up the next request of a member that was answered: it has the name `request`, confirms `shown`, and is otherwise
     /// like the last one. `false` where it has to be taken up by itself.
     pub fn ask(&mut self, number: usize, request: &str, shown: i64) -> bool {
+        let came = Came::now(self.sessions.env().clock.as_ref());
+        self.ask_at(number, request, shown, came)
+    }
+
+    /// The same of one of several that `came` a moment ago.
+    pub fn ask_at(&mut self, number: usize, request: &str, shown: i64, came: Came) -> bool {
         let turn = self.turns.get(number);
         let is_next = turn
             .is_some_and(|turn| turn.state == State::Answered && turn.lacks >= self.recent.first());
@@ -60,7 +88,7 @@ impl<T> Cohort<T> {
         };
         member.reads = Some(reads);
         let connecting = &mut member.connecting;
-        connecting.ask_again(request, shown);
+        connecting.ask_again(request, shown, came);
         if let Some(shown) = &mut connecting.shown {
             shown.places.clone_from(&member.at.places);
             shown.cut = member.at.cut;
@@ -139,7 +167,7 @@ impl<T> Cohort<T> {
         let member = self.member(number);
         let connecting = &mut member.connecting;
         let received = came(as_of, connecting.node_ms, member.after);
-        connecting.received = Some(Box::new((received, member.after)));
+        connecting.received = Some((received, member.after));
         if is_own_word {
             connecting.word = OwnWord::Taken;
         }

@@ -46,7 +46,11 @@ impl<T> Cohort<T> {
     ) {
         let mut changes = Several::with_capacity(members.len());
         let (mut given, most) = (place.as_batch(), self.sessions.places_noted());
-        for number in members.iter().copied() {
+        for (index, number) in members.iter().copied().enumerate() {
+            if index % Self::FETCHED_TOGETHER == 0 {
+                let next = members[index..].iter().take(Self::FETCHED_TOGETHER);
+                self.fetch(next.copied(), |_| {});
+            }
             if !self.is_given(number, place, &mut may_not) {
                 self.release(number);
                 continue;

@@ -30,6 +30,11 @@ impl<T> Slots<T> {
         self.0.get_mut(number / Self::STEP)?[number % Self::STEP].as_mut()
     }
 
+    /// The same, to be read.
+    pub(super) fn peek(&self, number: usize) -> Option<&T> {
+        self.0.get(number / Self::STEP)?[number % Self::STEP].as_ref()
+    }
+
     /// Takes that out.
     pub(super) fn take(&mut self, number: usize) -> Option<T> {
         self.0.get_mut(number / Self::STEP)?[number % Self::STEP].take()

@@ -78,8 +78,8 @@ impl Connecting {
         let given = session.and_then(|session| session.given.as_ref());
         let before = given.map(|given| given.received);
         let before = before.unwrap_or_default();
-        let came = || Box::new((came(record.as_of, self.node_ms, before), before));
-        let (received, confirmed) = **self.received.get_or_insert_with(came);
+        let came = || (came(record.as_of, self.node_ms, before), before);
+        let (received, confirmed) = *self.received.get_or_insert_with(came);
         let quiet = self.quiet_since(before);
         let Some(given) = given else {
             return Ok(Begin {

@@ -71,12 +71,14 @@ pub(crate) fn message<'a>(said: &[u8], room: &'a mut Vec<u8>) -> Option<&'a [u8]
         && !(frame.rsv1 || frame.rsv2 || frame.rsv3)
         && masked.len() as u64 == length;
     let mask = frame.mask.filter(|_| is_whole)?;
-    room.clear();
-    room.extend(
-        (0..)
-            .zip(masked)
-            .map(|(at, byte)| byte ^ mask[at % mask.len()]),
-    );
+    masked.clone_into(room);
+    let (words, rest) = room.as_chunks_mut();
+    for word in words {
+        *word = (u32::from_ne_bytes(*word) ^ u32::from_ne_bytes(mask)).to_ne_bytes();
+    }
+    rest.iter_mut()
+        .zip(mask)
+        .for_each(|(byte, mask)| *byte ^= mask);
     Some(room)
 }
 
@@ -293,10 +295,10 @@ mod tests {
         let read = |said: &[u8]| message(said, &mut Vec::new()).map(<[u8]>::to_vec);
         let whole = frame(text, true, 5);
         assert_eq!(read(&whole), Some(vec![6, 5, 4, 3, 6]));
-        assert_eq!(
-            read(&frame(text, true, 200)).map(|text| text.len()),
-            Some(200)
-        );
+        for length in (0..9).chain([200]) {
+            let unmasked = [6, 5, 4, 3].into_iter().cycle().take(length).collect();
+            assert_eq!(read(&frame(text, true, length)), Some(unmasked));
+        }
         for other in [
             whole[..whole.len() - 1].to_vec(),
             whole.repeat(2),

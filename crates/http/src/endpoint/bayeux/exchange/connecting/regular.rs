@@ -5,6 +5,7 @@
 
 use std::{
     hash::{DefaultHasher, Hash as _, Hasher as _},
+    hint::black_box,
     time::Duration,
 };
 
@@ -17,7 +18,7 @@ use crate::{
     endpoint::bayeux::{browsers, exchange::advice},
     front::Front,
     limits::RENEWAL_TIME,
-    meters::{self, ANSWERED},
+    meters::{self, Sums},
 };
 
 /// Characters of a session's name.
@@ -40,8 +41,8 @@ pub(crate) struct Regular {
     same: Same,
     session: SessionId,
     right: Right,
-    /// While a request waits.
-    counted: Option<meters::Held>,
+    /// Open while a request waits.
+    counted: meters::Held,
     held: Option<Box<browsers::Held>>,
 }
 
@@ -104,7 +105,7 @@ impl Connect {
             same: *same?,
             session: connecting.asked().name.id,
             right,
-            counted: Some(counted),
+            counted,
             held: self.held.ok()?,
         };
         Some((connecting, regular))
@@ -124,7 +125,7 @@ impl Connect {
                 connecting,
                 right: regular.right,
                 same: may_return.then(|| Box::new(same)),
-                counted: regular.counted.expect("who waits is counted"),
+                counted: regular.counted,
             }),
         }
     }
@@ -160,18 +161,23 @@ impl Regular {
         Some(Counted(Some(Box::new(held))))
     }
 
-    /// It does.
-    pub(crate) fn wait(&mut self, front: &Front, Counted(held): Counted) {
-        (self.counted, self.held) = (Some(front.meters().bayeux.open()), held);
+    /// It does, which counts among `sums`.
+    pub(crate) fn wait(&mut self, Counted(held): Counted, sums: &mut Sums) {
+        self.counted.open_again(sums);
+        self.held = held;
     }
 
-    /// It is answered, with so many events of so many bytes.
-    pub(crate) fn answered(&mut self, front: &Front, (events, bytes): (usize, usize)) {
-        if let Some(mut counted) = self.counted.take() {
-            counted.because(ANSWERED);
-        }
+    /// It is answered with so many events of so many bytes, which counts among `sums`.
+    pub(crate) fn answered(&mut self, delivered: (usize, usize), sums: &mut Sums) {
+        self.counted.answer(delivered, sums);
         self.held = None;
-        front.meters().bayeux.note_delivered(events, bytes);
+    }
+
+    /// Has the processor fetch its parts.
+    pub(crate) fn fetch(&self) {
+        let Same { client, token, .. } = &self.same;
+        let ends = (client[0], client[NAME_BYTES - 1], token.is_some());
+        black_box((ends, self.counted.is_open(), self.held.is_some()));
     }
 }
 
