@@ -12,7 +12,9 @@ use std::{
     },
 };
 
-use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with};
+use rustix::net::{
+    AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, bind, recv, send, socket_with,
+};
 use rustls::{ClientConfig, ClientConnection, StreamOwned, pki_types::ServerName};
 
 use crate::access::Entry;
@@ -118,9 +120,10 @@ impl AsFd for Socket {
 }
 
 impl Read for Socket {
+    #[inline]
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self {
-            Self::Plain(socket) => socket.read(buffer),
+            Self::Plain(socket) => Ok(recv(socket, buffer, RecvFlags::empty())?.0),
             Self::Tls(tls) => match tls.read(buffer) {
                 // A server that goes without a word of TLS is as gone as one that says it.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(0),
@@ -131,9 +134,10 @@ impl Read for Socket {
 }
 
 impl Write for Socket {
+    #[inline]
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
-            Self::Plain(socket) => socket.write(bytes),
+            Self::Plain(socket) => Ok(send(socket, bytes, SendFlags::NOSIGNAL)?),
             Self::Tls(tls) => tls.write(bytes),
         }
     }

@@ -108,6 +108,13 @@ impl Stream {
         }
     }
 
+    /// Has the processor fetch what is needed when something has come.
+    pub(crate) fn fetch(&self) {
+        if let Self::Bayeux(stream) = self {
+            stream.fetch();
+        }
+    }
+
     /// Where a reader of Halley goes on that comes back; empty where it has none.
     pub(crate) fn cursor(&self) -> &str {
         match self {

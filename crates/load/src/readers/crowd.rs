@@ -5,6 +5,7 @@
 
 use std::{
     collections::VecDeque,
+    hint::black_box,
     io::{self, Read as _, Write as _},
     net::SocketAddr,
     os::fd::OwnedFd,
@@ -162,6 +163,14 @@ impl Crowd {
             flags,
         )?;
         Ok((socket, stream))
+    }
+
+    /// Has the processor fetch the readers of these streams, all at once: one by one, each would be waited for.
+    pub(super) fn fetch(&self, indexes: impl Iterator<Item = u64>) {
+        for seat in indexes.filter_map(|index| self.seats.get(index as usize)) {
+            black_box((seat.socket.is_plain(), seat.number));
+            seat.stream.fetch();
+        }
     }
 
     /// Reads what has come for the stream `index`, to its end where `ends`. What became whole by it goes to `say`.

@@ -13,6 +13,8 @@ use super::{Ask, Say, crowd::Crowd, returning::Returning};
 use crate::{Moment, access::Entry};
 
 const STDIN: u64 = u64::MAX;
+/// Readers that the processor fetches at a time.
+const FETCHED_TOGETHER: usize = 32;
 
 /// Reads streams until standard input ends.
 pub(crate) fn serve() -> io::Result<()> {
@@ -40,7 +42,11 @@ pub(crate) fn serve() -> io::Result<()> {
             say.push(Say::Failed(error));
             return speak(&mut say);
         }
-        for event in &events {
+        for (index, event) in events.iter().enumerate() {
+            if index % FETCHED_TOGETHER == 0 {
+                let next = events[index..].iter().take(FETCHED_TOGETHER);
+                crowd.fetch(next.map(|event| event.data.u64()));
+            }
             let number = event.data.u64();
             if number != STDIN {
                 let flags = event.flags;

@@ -2,13 +2,15 @@
 //!
 //! Invariant: there is always one request under way, and what an answer brought is confirmed by the next one.
 
-use serde::Deserialize;
-use serde_json::value::RawValue;
+mod answer;
+
+use std::hint::black_box;
 
 use super::{
     body::{Body, Part},
     frames::Frames,
 };
+use answer::{Answer, Last};
 
 /// Room for a message.
 const MESSAGE_BYTES: usize = 256;
@@ -44,25 +46,6 @@ struct Session {
     ack: u64,
     sent: u64,
     is_open: bool,
-}
-
-/// What matters of a message: the answer to one of ours, or an event.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Message<'a> {
-    channel: &'a str,
-    successful: Option<bool>,
-    client_id: Option<&'a str>,
-    #[serde(borrow)]
-    data: Option<&'a RawValue>,
-    #[serde(borrow)]
-    ext: Option<Ext<'a>>,
-}
-
-#[derive(Deserialize)]
-struct Ext<'a> {
-    #[serde(borrow)]
-    ack: Option<&'a RawValue>,
 }
 
 impl Bayeux {
@@ -123,6 +106,16 @@ impl Bayeux {
         }
     }
 
+    /// Has the processor fetch what its next request is made of.
+    pub(super) fn fetch(&self) {
+        let head = match &self.way {
+            Way::Polls { head, .. } => head.as_bytes(),
+            Way::Socket(_) => &[],
+        };
+        let client = self.session.client.as_bytes();
+        black_box([head.first(), head.last(), client.first()].map(Option::<&u8>::copied));
+    }
+
     pub(super) fn is_open(&self) -> bool {
         self.session.is_open
     }
@@ -171,34 +164,20 @@ impl Session {
 
     /// Takes a whole answer, and gives what it asks next.
     fn answered(&mut self, answer: &[u8], found: &mut impl FnMut(&[u8])) -> Result<String, String> {
-        let told = || format!("the server answered {}", String::from_utf8_lossy(answer));
-        let text = str::from_utf8(answer).map_err(|_| told())?;
-        let messages: Vec<Message<'_>> = serde_json::from_str(text).map_err(|_| told())?;
-        let mut last = None;
-        for message in messages {
-            if !message.channel.starts_with("/meta/") {
-                found(message.data.map_or("", RawValue::get).as_bytes());
-                continue;
-            }
-            if message.successful != Some(true) {
-                return Err(told());
-            }
-            let ack = message.ext.and_then(|ext| ext.ack);
-            self.ack = ack
-                .and_then(|ack| ack.get().parse().ok())
-                .unwrap_or(self.ack);
-            if let Some(client) = message.client_id.filter(|_| self.client.is_empty()) {
+        let last = Answer::with(answer, |said| {
+            said.events().for_each(found);
+            self.ack = said.ack.unwrap_or(self.ack);
+            if let Some(client) = said.client.as_ref().filter(|_| self.client.is_empty()) {
                 client.clone_into(&mut self.client);
             }
-            last = Some(message.channel);
-        }
-        let last = last.ok_or_else(told)?;
+            said.last
+        })?;
         // The first request for events is answered at once.
         let advice = match self.is_open {
             true => "",
             false => ",\"advice\":{\"timeout\":0}",
         };
-        self.is_open |= last == "/meta/subscribe";
+        self.is_open |= last == Last::Subscribe;
         self.sent += 1;
         let Self {
             channel,
@@ -207,7 +186,7 @@ impl Session {
             ack,
             ..
         } = &*self;
-        if last == "/meta/handshake" {
+        if last == Last::Handshake {
             return Ok(self.message(&[&format!(
                 "\"channel\":\"/meta/subscribe\",\"clientId\":\"{client}\",\"subscription\":\"{channel}\""
             )]));
@@ -274,6 +253,21 @@ mod tests {
                 "{say}"
             );
             assert_eq!(say.matches("\"timeout\":0").count(), 1);
+        }
+    }
+
+    #[test]
+    fn readers_that_get_the_same_bytes_each_have_its_events() {
+        let answer = |data: &str| {
+            let connect = r#"{"channel":"/meta/connect","successful":true}"#;
+            whole(&format!(r#"[{{"channel":"/a","data":{data}}},{connect}]"#))
+        };
+        for data in ["1", "1", "2", "1"] {
+            let (mut reader, mut say) = Bayeux::open("h", "/bayeux#/a", false);
+            let mut events = Vec::new();
+            let mut found = |event: &[u8]| events.push(event.to_vec());
+            let fed = reader.feed(answer(data).as_bytes(), &mut found, &mut say);
+            assert_eq!((fed, events), (Ok(()), vec![data.into()]));
         }
     }
 
