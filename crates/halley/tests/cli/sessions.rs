@@ -45,8 +45,8 @@ impl Crowd {
         Self { bench, result }
     }
 
-    /// Ends it: each of its `readers` has had every event, once and in order.
-    async fn end(mut self, readers: u64) {
+    /// Ends it: each of its `readers` has had every event, once and in order. How many all have had.
+    async fn end(mut self, readers: u64) -> u64 {
         self.bench.signal(Signal::INT);
         let ended = self.bench.end().await;
         assert_eq!(ended.code(), Some(0), "{}", self.bench.said());
@@ -56,6 +56,7 @@ impl Crowd {
         assert_eq!(wrong, [0; 3], "{measured}");
         assert!(number("publishes") > 0, "{measured}");
         assert_eq!(number("deliveries"), readers * number("publishes"));
+        number("deliveries")
     }
 }
 
@@ -109,5 +110,40 @@ async fn a_thousand_events_for_a_thousand_that_confirm_add_nothing_to_the_log() 
     assert_eq!(attached, USERS);
     assert!(changes <= attached + notes, "{changes} changes");
     users.end(USERS).await;
+    assert_eq!(dev.stop().await.code(), Some(0));
+}
+
+#[tokio::test]
+async fn those_that_are_served_together_are_each_counted() {
+    const READERS: u64 = 50;
+    const EVENT_BYTES_MIN: u64 = 64;
+    let dev = Dev::told(1, 0, &["--no-stocks"], &[("HALLEY_SHARDS", "1")]).await;
+    let node = &dev.nodes[0];
+    bench::sessions_are_served(node).await;
+    let of = async |name: &str| metric(node, &format!("halley_{name}{{transport=\"bayeux\"")).await;
+    let users = Crowd::gather(node, (READERS, "--rate=5"), 10).await;
+    until("all wait together", async || {
+        let together = metric(node, "halley_sessions_together").await;
+        (together == READERS && of("connections").await == READERS).then_some(())
+    })
+    .await;
+    let deliveries = users.end(READERS).await;
+    until("their end", async || {
+        let (opened, closed) = (
+            of("connections_opened_total"),
+            of("connections_closed_total"),
+        );
+        (of("connections").await == 0 && opened.await == closed.await).then_some(())
+    })
+    .await;
+    assert_eq!(of("deliveries_total").await, deliveries);
+    assert!(of("delivered_bytes_total").await > EVENT_BYTES_MIN * deliveries);
+    let answered = "halley_connections_closed_total{transport=\"bayeux\",reason=\"answered\"";
+    let answered = metric(node, answered).await;
+    assert!(answered > 2 * READERS, "{answered}");
+    // Each has shaken hands and subscribed besides, and may have been greeted.
+    let requests = "halley_http_requests_total{route=\"bayeux\",status=\"200\"";
+    let others = metric(node, requests).await - answered;
+    assert!((2 * READERS..4 * READERS).contains(&others), "{others}");
     assert_eq!(dev.stop().await.code(), Some(0));
 }
