@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::{FutureExt as _, future::join_all};
 use halley_env::Clock;
 use halley_shard::{
     Received, Revision, SessionOutcome,
@@ -132,20 +132,40 @@ impl<T> Cohort<T> {
             return Ok(());
         }
         let head = self.sessions.head(&self.kept).await.map_err(|_| Apart)?;
-        // On an edge each is a question to another node.
         for some in doubtful.chunks(SESSION_CHANGES_MAX) {
-            let records = join_all(some.iter().map(|number| self.record(*number, head))).await;
-            for (number, record) in some.iter().copied().zip(records) {
-                let after = self.member(number).after;
-                match record {
-                    Ok(record) if last_given(&record) == Some(after) => {
-                        self.place(number, record.as_of, false)
-                    }
-                    Ok(_) | Err(Apart) => self.release(number),
+            for (number, as_of) in self.last_given_here(some, head).await {
+                match as_of {
+                    Some(as_of) => self.place(number, as_of, false),
+                    None => self.release(number),
                 }
             }
         }
         Ok(())
+    }
+
+    /// Of each of these members as of when its record is, from `head` on, if that has the batch that it was given here last.
+    async fn last_given_here(
+        &mut self,
+        numbers: &[usize],
+        head: Revision,
+    ) -> Vec<(usize, Option<Revision>)> {
+        let (mut found, mut asked) = (Vec::with_capacity(numbers.len()), Vec::new());
+        for number in numbers.iter().copied() {
+            let after = self.members.peek(number).map(|member| member.after);
+            let record = self.record(number, head);
+            let mut as_of = Box::pin(async move {
+                let record = record.await.ok();
+                let record = record.filter(|record| last_given(record) == after);
+                (number, record.map(|record| record.as_of))
+            });
+            // A replica answers at once. On an edge each is a question to another node, and all are asked together.
+            match as_of.as_mut().now_or_never() {
+                Some(as_of) => found.push(as_of),
+                None => asked.push(as_of),
+            }
+        }
+        found.extend(join_all(asked).await);
+        found
     }
 
     fn record(
