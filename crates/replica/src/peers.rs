@@ -61,6 +61,9 @@ pub trait Peers: Debug + Send + Sync + 'static {
         up: BoxStream<'static, Bytes>,
     ) -> BoxFuture<'_, Result<Stream, PeerError>>;
 
+    /// Nothing will be asked at `to` for long: a connection there that nobody uses is not kept alive.
+    fn let_go(&self, _to: &str) {}
+
     /// Whether the process at `to` has ended: its machine answers, and nobody listens there. Whoever cannot tell says no.
     fn is_gone(&self, _to: &str) -> BoxFuture<'_, bool> {
         Box::pin(std::future::ready(false))

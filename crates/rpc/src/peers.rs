@@ -235,6 +235,11 @@ impl Peers for GrpcPeers {
         Box::pin(async move { open(link?, lane, up).await })
     }
 
+    fn let_go(&self, to: &str) {
+        let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        links.retain(|(address, _), link| address != to || link.is_used());
+    }
+
     fn is_gone(&self, to: &str) -> BoxFuture<'_, bool> {
         let to = to.to_owned();
         Box::pin(async move { self.names.refuses(&to, limits::RAFT_GONE_WITHIN).await })

@@ -55,6 +55,10 @@ impl Node {
         let Ok(greeting) = Greeting::decode(&bytes) else {
             return;
         };
+        if greeting.node == self.me() {
+            // Its signs of life would wake both ends each second.
+            self.asker.peers().let_go(&address);
+        }
         let now = self.env.clock.monotonic();
         self.asker.set_address(greeting.node, &address);
         held(&self.whereabouts).insert(address.clone(), (greeting.node, now));

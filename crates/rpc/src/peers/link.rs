@@ -95,6 +95,11 @@ impl Link {
         matches!(*self.state.borrow(), State::Down(_)) || self.state.has_changed().is_err()
     }
 
+    /// Whether a question or a stream is under way on it.
+    pub(super) fn is_used(&self) -> bool {
+        self.uses.ended.load(Ordering::Relaxed) != self.uses.begun.load(Ordering::Relaxed)
+    }
+
     /// Waits until it is there.
     pub(super) fn up(&self) -> BoxFuture<'static, Result<(Requests, Use), PeerError>> {
         self.uses.begun.fetch_add(1, Ordering::Relaxed);

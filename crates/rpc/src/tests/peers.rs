@@ -402,6 +402,29 @@ async fn snapshots_have_their_own_connection_and_all_else_one() {
 }
 
 #[tokio::test]
+async fn a_connection_that_is_let_go_ends_unless_it_is_used() {
+    let replica = Replica::start().await;
+    let way = Way::to(replica.address()).await;
+    let peers = peers(None);
+    let address = way.address.to_string();
+    let connections_after_asking = async || {
+        let asked = peers.ask(&address, Bytes::from_static(b"a"), PATIENCE);
+        within("an answer", asked).await.expect("there");
+        way.connections.load(Ordering::SeqCst)
+    };
+    assert_eq!(connections_after_asking().await, 1);
+    peers.let_go("elsewhere:1");
+    assert_eq!(connections_after_asking().await, 1);
+    peers.let_go(&address);
+    assert_eq!(connections_after_asking().await, 2);
+    let stream = opened(&peers, &address, Lane::Append).await;
+    peers.let_go(&address);
+    assert_eq!(connections_after_asking().await, 2);
+    drop(stream.expect("opened"));
+    replica.stop().await;
+}
+
+#[tokio::test]
 async fn a_node_that_is_no_replica_has_read_nothing() {
     let log = memory(Settings::default());
     let config = PeerConfig {
