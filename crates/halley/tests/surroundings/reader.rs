@@ -6,6 +6,8 @@ use std::{
     process::Stdio,
 };
 
+use halley_client::{Client, ClientConfig};
+use halley_env::Env;
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -42,9 +44,14 @@ async fn a_closed_pipe_and_a_full_disk_end_no_node() {
     serves_and_ends(Node::replica_by(full, &["--log-level=info"]).await).await;
 }
 
-/// Has a node that tells everything say some 150 KB. Every answer is one of a node that waits for nobody.
-async fn chat(http: SocketAddr) {
+/// Has a node that tells everything say more than a pipe holds: calls by gRPC are told frame by frame, polls not at all. Every
+/// answer is one of a node that waits for nobody.
+async fn chat(http: SocketAddr, grpc: SocketAddr) {
+    let client = Client::with_config([grpc.to_string()], ClientConfig::default(), Env::system());
+    let client = client.expect("an endpoint");
     for _ in 0..100 {
+        let status = within("a status", client.cluster_status()).await;
+        status.expect("it is answered");
         let status = within("a poll", http::status(http, "/v1/poll/a?wait=0")).await;
         assert_eq!(status, Some(200));
     }
@@ -66,7 +73,7 @@ async fn a_reader_that_stalls_stops_nothing_and_hears_what_it_missed() {
     let (reader, writer) = pipe().expect("a pipe");
     let mut node = replica(writer, "trace").await;
     until("lines that are dropped", async || {
-        chat(node.at.http).await;
+        chat(node.at.http, node.at.grpc).await;
         (metric(node.at.ops, DROPPED).await > 0.0).then_some(())
     })
     .await;
@@ -75,7 +82,7 @@ async fn a_reader_that_stalls_stops_nothing_and_hears_what_it_missed() {
         .await
         .expect("no panic");
     // More than the pipe holds.
-    chat(node.at.http).await;
+    chat(node.at.http, node.at.grpc).await;
     node.process.signal(Signal::TERM);
     assert_eq!(node.process.end().await.code(), Some(0));
 }
@@ -107,8 +114,8 @@ async fn dev_and_its_nodes_go_on_when_nobody_reads() {
     })
     .await;
     // More than the pipes of both hold.
-    chat(at(0)).await;
-    chat(at(0)).await;
+    chat(at(0), at(1)).await;
+    chat(at(0), at(1)).await;
     dev.signal(Signal::INT);
     assert_eq!(dev.end().await.code(), Some(0));
 }
