@@ -237,7 +237,9 @@ impl Peers for GrpcPeers {
 
     fn let_go(&self, to: &str) {
         let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
-        links.retain(|(address, _), link| address != to || link.is_used());
+        // Whoever holds one is about to use it.
+        let is_needed = |link: &Arc<Link>| Arc::strong_count(link) > 1 || link.is_used();
+        links.retain(|(address, _), link| address != to || is_needed(link));
     }
 
     fn is_gone(&self, to: &str) -> BoxFuture<'_, bool> {

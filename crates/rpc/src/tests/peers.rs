@@ -402,7 +402,7 @@ async fn snapshots_have_their_own_connection_and_all_else_one() {
 }
 
 #[tokio::test]
-async fn a_connection_that_is_let_go_ends_unless_it_is_used() {
+async fn a_connection_that_is_let_go_is_made_anew_unless_it_is_used() {
     let replica = Replica::start().await;
     let way = Way::to(replica.address()).await;
     let peers = peers(None);
@@ -419,6 +419,11 @@ async fn a_connection_that_is_let_go_ends_unless_it_is_used() {
     assert_eq!(connections_after_asking().await, 2);
     let stream = opened(&peers, &address, Lane::Append).await;
     peers.let_go(&address);
+    assert_eq!(connections_after_asking().await, 2);
+    drop(stream.expect("opened"));
+    let opening = peers.open(&address, Lane::Append, stream::pending().boxed());
+    peers.let_go(&address);
+    let stream = within("opening", opening).await;
     assert_eq!(connections_after_asking().await, 2);
     drop(stream.expect("opened"));
     replica.stop().await;
