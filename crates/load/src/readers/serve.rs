@@ -60,19 +60,7 @@ pub(crate) fn serve() -> io::Result<()> {
             let Some(asks) = listen(&mut asked)? else {
                 return Ok(());
             };
-            for ask in asks {
-                match ask {
-                    Ask::Access(access) => crowd.entry = Entry::new(access)?,
-                    Ask::ComeBack => crowd.returning = Some(Returning::default()),
-                    Ask::Join(audiences) => {
-                        audiences
-                            .into_iter()
-                            .for_each(|audience| crowd.join(audience));
-                        joining = true;
-                    }
-                    Ask::Report => say.push(Say::Report(crowd.report())),
-                }
-            }
+            joining |= carry_out(asks, &mut crowd, &mut say)?;
         }
         if let Err(error) = crowd.come_back() {
             say.push(Say::Failed(error));
@@ -90,6 +78,25 @@ pub(crate) fn serve() -> io::Result<()> {
         }
         speak(&mut say)?;
     }
+}
+
+/// Does what is asked; whether more readers are to join.
+fn carry_out(asks: Vec<Ask>, crowd: &mut Crowd, say: &mut Vec<Say>) -> io::Result<bool> {
+    let mut joining = false;
+    for ask in asks {
+        match ask {
+            Ask::Access(access) => crowd.entry = Entry::new(access)?,
+            Ask::ComeBack => crowd.returning = Some(Returning::default()),
+            Ask::Join(audiences) => {
+                audiences
+                    .into_iter()
+                    .for_each(|audience| crowd.join(audience));
+                joining = true;
+            }
+            Ask::Report => say.push(Say::Report(crowd.report())),
+        }
+    }
+    Ok(joining)
 }
 
 /// The questions that have become whole; `None` at the end.
