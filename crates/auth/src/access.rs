@@ -67,7 +67,7 @@ struct Inner {
     /// What may be done without a token.
     of_anonymous: Grants,
     served: Option<Arc<Served>>,
-    hook: Option<Hook>,
+    hook: Option<Arc<Hook>>,
     /// By their texts: a hash that nobody could forge takes longer than comparing them.
     known: Mutex<Kept<Box<str>, Arc<Token>>>,
     /// None until the cluster's are known.
@@ -89,7 +89,10 @@ impl Access {
         config.anonymous.fill(None, &mut of_anonymous);
         let served = config.jwks_url.clone();
         let served = served.map(|url| Served::new(url, config.keys.add(KeySet::default())));
-        let hook = config.hook.clone().map(|hook| Hook::new(hook, env.clone()));
+        let hook = config
+            .hook
+            .clone()
+            .map(|hook| Arc::new(Hook::new(hook, env.clone())));
         Self(Some(Arc::new(Inner {
             config,
             of_anonymous,
@@ -260,7 +263,7 @@ impl Access {
         let none = BTreeMap::new();
         let headers = caller.headers.as_deref().unwrap_or(&none);
         let knows = |hook: &Hook| hook.knows(caller.subject(), headers, verb, wanted);
-        !inner.grants(caller).cover(verb, wanted) && !inner.hook.as_ref().is_some_and(knows)
+        !inner.grants(caller).cover(verb, wanted) && !inner.hook.as_deref().is_some_and(knows)
     }
 
     pub(crate) fn now(&self) -> Duration {

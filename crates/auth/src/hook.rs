@@ -6,7 +6,7 @@
 use std::{
     collections::BTreeMap,
     fmt,
-    sync::{Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
@@ -137,7 +137,7 @@ impl Hook {
 
     /// Asks, unless the same was asked and is still answered.
     pub(crate) async fn ask(
-        &self,
+        self: &Arc<Self>,
         subject: Option<&str>,
         headers: &BTreeMap<String, String>,
         verb: Verb,
@@ -148,6 +148,15 @@ impl Hook {
         if let Some(answer) = self.remembered(&question) {
             return Ok(answer);
         }
+        let asking = Arc::clone(self).ask_in_turn(question, turn);
+        self.env.unattended("hook", Box::pin(asking)).await
+    }
+
+    async fn ask_in_turn(
+        self: Arc<Self>,
+        question: String,
+        turn: Turn,
+    ) -> Result<Answer, Unanswered> {
         let clock = &self.env.clock;
         let asked = async {
             let _turn = self.turns[turn as usize]

@@ -4,6 +4,7 @@ mod support;
 
 use std::sync::Arc;
 
+use futures_util::{FutureExt as _, future::join_all};
 use halley_auth::{AuthConfig, HookConfig, Keyring, Verb};
 use halley_log::BatchItem;
 use halley_shard::{ChannelName, Content, Interest, Publication};
@@ -264,4 +265,32 @@ async fn a_hook_that_does_not_answer_is_not_asked_for_the_rest_of_a_batch() {
         }
         assert_eq!(server.asked().len() - before, questions);
     }
+}
+
+/// As those of a socket that takes nothing: they are not polled.
+#[tokio::test]
+async fn questions_of_a_client_that_stands_still_keep_no_others_from_the_hook() {
+    let (env, _) = machine();
+    let server = Server::start(Answer::Say(200, r#"{"allow":true,"seconds":60}"#.into())).await;
+    let hook = HookConfig {
+        url: server.url(),
+        headers: Vec::new(),
+        secret: None,
+    };
+    let config = AuthConfig {
+        hook: Some(hook),
+        ..AuthConfig::default()
+    };
+    let access = access(config, &env);
+    let asks = access.caller(None, |_| None).expect("no token, no mistake");
+    let ask = async |number: u32| {
+        let wanted = interest(&format!("/a/{number}")).expect("a name");
+        access.allow(&asks, Verb::Subscribe, &wanted).await.is_ok()
+    };
+    let mut stands: Vec<_> = (1..=64).map(|number| Box::pin(ask(number))).collect();
+    for one in &mut stands {
+        assert_eq!(one.now_or_never(), None);
+    }
+    assert!(ask(0).await);
+    assert_eq!(join_all(stands).await, [true; 64]);
 }

@@ -15,6 +15,7 @@ mod rng;
 mod spawn;
 mod system_disk;
 mod text;
+mod unattended;
 mod worker;
 
 pub use accepted::{end_vanished, send_at_once};

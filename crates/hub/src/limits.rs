@@ -30,6 +30,8 @@ pub(crate) const LIVE_AGED_MAX: usize = 1_000;
 pub(crate) const TURN_MIN: Duration = Duration::from_millis(1);
 /// Readers of one interest that are woken at a time: others that are ready wait behind so many writes, not behind all.
 pub(crate) const WAVE_READERS: usize = 16;
+/// Where readers wake each other and none has had its answer for so long, all are woken.
+pub(crate) const WAVE_PATIENCE: Duration = Duration::from_millis(50);
 /// Forms of one piece of news that are kept though not all readers share them.
 pub(crate) const FORMS_MAX: usize = 32;
 /// The first wait before following anew; doubles with every failure.

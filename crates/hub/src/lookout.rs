@@ -14,13 +14,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use halley_env::Task;
+use halley_env::{Clock, Task};
 use halley_shard::{Budget, Cursor, Interest, Retained as _, Revision, ShardId, Since};
 use tokio::sync::Notify;
 
 use crate::{
     Delivery, Hub, Sharer, SubscribeError, SubscribeRequest, Subscription,
-    limits::{FORMS_MAX, WAVE_READERS},
+    limits::{FORMS_MAX, WAVE_PATIENCE, WAVE_READERS},
 };
 
 /// A reader that waits with others.
@@ -103,7 +103,11 @@ impl Posts {
         let posts = known.posts.values().flatten().filter_map(Weak::upgrade);
         let posts: Vec<_> = posts.collect();
         drop(known);
-        posts.iter().for_each(|post| post.tell(None));
+        for post in posts {
+            post.tell(None);
+            // Its task sees to the rest.
+            post.subscription().signal().notify_one();
+        }
     }
 
     fn add(&self, interests: Vec<Interest>, post: &Arc<Post>) {
@@ -231,7 +235,10 @@ impl Subscription {
             came: Notify::new(),
             watching: OnceLock::new(),
         });
-        let watching = Box::pin(watch(Arc::downgrade(&post)));
+        let watching = Box::pin(watch(
+            Arc::downgrade(&post),
+            Arc::clone(&shared.env().clock),
+        ));
         // Ends with the last who waits.
         let _set_once = (post.watching).set(shared.env().spawn.spawn("lookout", watching));
         shared.posts().add(interests, &post);
@@ -244,17 +251,30 @@ impl Subscription {
 }
 
 /// Waits for the first deliveries of a post's subscription, which has given everything, and tells them to all.
-async fn watch(post: Weak<Post>) {
+async fn watch(post: Weak<Post>, clock: Arc<dyn Clock>) {
     loop {
         let Some(waiting) = post.upgrade().map(|post| post.subscription().news()) else {
             return;
         };
         waiting.await;
         let Some(post) = post.upgrade() else { return };
+        if post.news.get().is_some() {
+            break;
+        }
         if let Some(news) = post.look() {
-            return post.tell(news);
+            post.tell(news);
+            break;
         }
         tokio::task::consume_budget().await;
+    }
+    // Those who were woken may stand still, as while their sockets take nothing, and wake nobody.
+    let mut readers = usize::MAX;
+    while post.strong_count() < readers {
+        readers = post.strong_count();
+        clock.sleep(WAVE_PATIENCE).await;
+    }
+    if let Some(post) = post.upgrade() {
+        post.came.notify_waiters();
     }
 }
 

@@ -294,6 +294,10 @@ impl RemoteLog {
                 break;
             }
             env.clock.sleep(wait).await;
+            // Whoever asks may have stood still: without any time, the best upstream would fail.
+            if env.clock.monotonic() >= ends {
+                break;
+            }
         }
         Err(last)
     }

@@ -450,7 +450,7 @@ impl Connecting {
             return Ok(true);
         }
         let (seats, log) = (&self.kept.seats, self.sessions.hub().log());
-        let told = seats.tell_until(at, self.kept.shard, log.as_ref());
+        let told = seats.tell_until(at, self.kept.shard, log, self.sessions.env());
         tokio::select! {
             biased;
             told = told => told?,

@@ -2,8 +2,12 @@
 //!
 //! Invariant: whoever asks is told of a question that went out after he came.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering::Relaxed},
+};
 
+use halley_env::Env;
 use halley_log::{LogError, ShardLog};
 use halley_shard::{Revision, ShardId};
 use tokio::sync::Mutex;
@@ -38,17 +42,22 @@ impl Default for Last {
 impl Heads {
     /// What was acknowledged before this was called lies at or below it.
     pub(crate) async fn head(
-        &self,
-        log: &dyn ShardLog,
+        self: &Arc<Self>,
+        log: &Arc<dyn ShardLog>,
         shard: ShardId,
+        env: &Env,
     ) -> Result<Revision, LogError> {
         let next = self.asked.load(Relaxed) + 1;
-        let mut last = self.last.lock().await;
-        if last.question < next {
-            let question = self.asked.fetch_add(1, Relaxed) + 1;
-            let head = log.barrier(shard, READ_TIME).await;
-            *last = Last { question, head };
-        }
-        last.head.clone()
+        let (heads, log) = (Arc::clone(self), Arc::clone(log));
+        let asking = async move {
+            let mut last = heads.last.lock().await;
+            if last.question < next {
+                let question = heads.asked.fetch_add(1, Relaxed) + 1;
+                let head = log.barrier(shard, READ_TIME).await;
+                *last = Last { question, head };
+            }
+            last.head.clone()
+        };
+        env.unattended("session-head", Box::pin(asking)).await
     }
 }

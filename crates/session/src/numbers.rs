@@ -167,25 +167,32 @@ impl Numbers {
     /// The number of `places`, for a client whose last one was made with the cut `after`. Of shards that it does not read,
     /// `heads` tells where they are. Where nothing lies between `least` and its place, a client may be told to be anywhere there.
     pub(crate) async fn write(
-        &self,
+        self: &Arc<Self>,
         places: &[Option<Revision>],
         least: &[Option<Revision>],
         after: u64,
         heads: impl Fn(ShardId) -> Revision,
     ) -> Result<u64, LogError> {
-        match self.written(places, least, after) {
-            Some(number) => Ok(number),
-            None => Box::pin(self.write_anew(places, least, after, heads)).await,
+        if let Some(number) = self.written(places, least, after) {
+            return Ok(number);
         }
+        let at = |(index, place): (usize, &Option<Revision>)| {
+            let shard = ShardId::new(u16::try_from(index).unwrap_or(u16::MAX));
+            place.unwrap_or_else(|| heads(shard))
+        };
+        let cut = places.iter().enumerate().map(at).collect();
+        let (numbers, places, least) = (Arc::clone(self), places.to_vec(), least.to_vec());
+        let writing = async move { numbers.write_anew(&places, &least, after, cut).await };
+        self.env.unattended("session-cut", Box::pin(writing)).await
     }
 
-    /// The same with a cut that is still to be made.
+    /// The same with a `cut` that is still to be made.
     async fn write_anew(
         &self,
         places: &[Option<Revision>],
         least: &[Option<Revision>],
         after: u64,
-        heads: impl Fn(ShardId) -> Revision,
+        cut: Places,
     ) -> Result<u64, LogError> {
         loop {
             let mut asked = self.asked.lock().await;
@@ -199,12 +206,7 @@ impl Numbers {
                 clock.sleep(due.saturating_sub(clock.monotonic())).await;
             }
             *asked = Some(clock.monotonic());
-            let at = |(index, place): (usize, &Option<Revision>)| {
-                let shard = ShardId::new(u16::try_from(index).unwrap_or(u16::MAX));
-                place.unwrap_or_else(|| heads(shard))
-            };
-            self.cut(places.iter().enumerate().map(at).collect())
-                .await?;
+            self.cut(cut.clone()).await?;
             // Others wait for their turn, and would have it first.
             if let Some(number) = self.written(places, least, after) {
                 return Ok(number);

@@ -267,14 +267,25 @@ impl Seats {
 
     /// Tells changes up to `at`, at least.
     pub(crate) async fn tell_until(
-        &self,
+        self: &Arc<Self>,
         at: Revision,
         shard: ShardId,
-        log: &dyn ShardLog,
+        log: &Arc<dyn ShardLog>,
+        env: &Env,
     ) -> Result<(), LogError> {
         if self.told() >= at {
             return Ok(());
         }
+        let asking = Arc::clone(self).ask_until(at, shard, Arc::clone(log));
+        env.unattended("session-changed", Box::pin(asking)).await
+    }
+
+    async fn ask_until(
+        self: Arc<Self>,
+        at: Revision,
+        shard: ShardId,
+        log: Arc<dyn ShardLog>,
+    ) -> Result<(), LogError> {
         let _one_asks_for_all = self.asking.lock().await;
         let told = self.told();
         if told < at {

@@ -41,7 +41,7 @@ struct Inner {
     env: Env,
     /// When this node began, on the monotonic clock.
     began: Duration,
-    numbers: Numbers,
+    numbers: Arc<Numbers>,
     /// Begun with the first session of each.
     shards: Mutex<BTreeMap<ShardId, Arc<Kept>>>,
     /// Nobody waits here any more.
@@ -55,7 +55,7 @@ pub(crate) struct Kept {
     pub(crate) seats: Arc<Seats>,
     pub(crate) changes: Arc<Changes>,
     pub(crate) alone: Arc<Alone>,
-    heads: Heads,
+    heads: Arc<Heads>,
     _tasks: [Task; 2],
 }
 
@@ -121,7 +121,7 @@ impl Sessions {
             publisher,
             began: env.clock.monotonic(),
             env,
-            numbers,
+            numbers: Arc::new(numbers),
             shards: Mutex::default(),
             leaves: AtomicBool::new(false),
         }))
@@ -147,7 +147,7 @@ impl Sessions {
         &self.0.env
     }
 
-    pub(crate) fn numbers(&self) -> &Numbers {
+    pub(crate) fn numbers(&self) -> &Arc<Numbers> {
         &self.0.numbers
     }
 
@@ -181,7 +181,7 @@ impl Sessions {
     /// How far the leader of a shard is.
     pub(crate) async fn head(&self, kept: &Kept) -> Result<Revision, LogError> {
         let log = self.0.hub.log();
-        kept.heads.head(log.as_ref(), kept.shard).await
+        kept.heads.head(log, kept.shard, self.env()).await
     }
 
     /// The same, also where another leader is still to be found: clients do not say again what is refused meanwhile.
@@ -223,7 +223,7 @@ impl Sessions {
                 seats,
                 changes,
                 alone: Arc::default(),
-                heads: Heads::default(),
+                heads: Arc::default(),
                 _tasks: tasks,
             })
         });
@@ -435,7 +435,9 @@ impl Sessions {
     async fn tell(&self, kept: &Kept) -> Result<(), LogError> {
         let head = self.head(kept).await?;
         let log = self.0.hub.log();
-        kept.seats.tell_until(head, kept.shard, log.as_ref()).await
+        kept.seats
+            .tell_until(head, kept.shard, log, self.env())
+            .await
     }
 
     /// Where the shards are that have these: whatever is published later lies behind.

@@ -7,6 +7,7 @@ mod late;
 mod model;
 mod publishers;
 mod reloaded;
+mod standing;
 
 use std::{sync::Arc, time::Duration};
 

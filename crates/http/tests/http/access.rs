@@ -16,15 +16,13 @@ use halley_http::HttpConfig;
 use halley_wire::request::interest;
 use serde_json::{Value, json};
 
-use crate::{
-    harness::{Growing, HANDSHAKE, Node, Socket, Stream},
-    regulars::{Regular, until_together},
-};
+use crate::harness::{Growing, HANDSHAKE, Node, Socket, Stream};
 
-const SECRET: &str = r#"{"kty":"oct","k":"AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8"}"#;
+pub(crate) const SECRET: &str =
+    r#"{"kty":"oct","k":"AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8"}"#;
 
 /// A node that knows the key of [`token`]; `/news` may be read by everybody.
-async fn guarded(cookie: Option<&str>, origins: &[&str]) -> Node {
+pub(crate) async fn guarded(cookie: Option<&str>, origins: &[&str]) -> Node {
     Node::configured(config(cookie, origins)).await
 }
 
@@ -46,13 +44,13 @@ fn config(cookie: Option<&str>, origins: &[&str]) -> HttpConfig {
 }
 
 /// A token of `subject` for so many seconds, with rights such as `subscribe /a/**`.
-fn token(subject: &str, seconds: u64, rights: &[&str]) -> String {
+pub(crate) fn token(subject: &str, seconds: u64, rights: &[&str]) -> String {
     let now = SystemClock::new().wall_ms() / 1_000;
     token_between(subject, (now, now + seconds), rights)
 }
 
 /// The same, issued and ending at these seconds since the Unix epoch.
-fn token_between(subject: &str, (issued, ends): (u64, u64), rights: &[&str]) -> String {
+pub(crate) fn token_between(subject: &str, (issued, ends): (u64, u64), rights: &[&str]) -> String {
     let mut grants = Grants::default();
     for right in rights {
         let (verb, text) = right.split_once(' ').expect("a verb and a channel");
@@ -70,7 +68,7 @@ fn token_between(subject: &str, (issued, ends): (u64, u64), rights: &[&str]) -> 
     key.sign(&minted).expect("signed")
 }
 
-fn bearer(token: &str) -> String {
+pub(crate) fn bearer(token: &str) -> String {
     format!("authorization: Bearer {token}\r\n")
 }
 
@@ -493,126 +491,4 @@ async fn streams_with_tokens_of_their_own_are_still_served_together() {
         assert!(stream.news().await.data.contains("\"data\":1"));
     }
     assert_eq!(node.subscriptions().await, 1);
-}
-
-#[tokio::test]
-async fn a_session_whose_token_is_over_goes_on_by_that_of_its_requests() {
-    let node = guarded(None, &[]).await;
-    let now = SystemClock::new().wall_ms() / 1_000;
-    // Older than the one of the handshake, and good for longer.
-    let long = token_between("anna", (now - 60, now + 600), &["subscribe /a"]);
-    let short = token("anna", 6, &["subscribe /a"]);
-    let shown = bearer(&long);
-    let post = async |message: Value| {
-        let answer = node.post("/bayeux", &shown, &message.to_string()).await;
-        answer.json()[0].clone()
-    };
-    let handshake = json!({
-        "channel": "/meta/handshake", "ext": {"ack": true, "authentication": {"token": short}},
-    });
-    let client = post(handshake).await["clientId"].clone();
-    let subscribe = json!({"channel": "/meta/subscribe", "clientId": client, "subscription": "/a"});
-    let subscribed = post(subscribe).await;
-    assert_eq!(subscribed["successful"], true, "{subscribed}");
-    // Whoever waits is answered a while before, as there may be a newer token.
-    let waits = async {
-        loop {
-            let told = post(json!({"channel": "/meta/connect", "clientId": client})).await;
-            if told["successful"] != true {
-                return told;
-            }
-        }
-    };
-    let over = async {
-        let mut stream = Stream::open(&node, "/v1/sse/a", &bearer(&short)).await;
-        while stream.block().await.is_some() {}
-        let publisher = bearer(&token("back end", 60, &["publish /a"]));
-        let published = node.post("/v1/publish/a", &publisher, "1").await;
-        assert_eq!(published.status, 200, "{published:?}");
-    };
-    let (told, ()) = tokio::join!(waits, over);
-    assert_eq!(told["data"], 1, "{told}");
-}
-
-/// Faye's client shakes hands again by itself, unless it is told never to: then its page is silent until it is loaded again.
-#[tokio::test]
-async fn a_refused_handshake_is_the_end_for_cometds_client_alone() {
-    let node = guarded(None, &[]).await;
-    let mut handshake = json!({
-        "channel": "/meta/handshake", "ext": {"authentication": {"token": "none"}},
-    });
-    for reconnect in ["retry", "none"] {
-        let answer = node.post("/bayeux", "", &handshake.to_string()).await;
-        let told = &answer.json()[0];
-        assert_eq!(told["successful"], false, "{told}");
-        assert_eq!(told["advice"]["reconnect"], reconnect, "{told}");
-        handshake["minimumVersion"] = json!("1.0");
-    }
-}
-
-#[tokio::test]
-async fn a_token_with_more_rights_than_a_session_keeps_is_refused_by_name() {
-    let node = guarded(None, &[]).await;
-    let rooms: Vec<_> = (0..200)
-        .map(|room| format!("subscribe /rooms/of/many/{room}"))
-        .collect();
-    let rooms: Vec<_> = rooms.iter().map(String::as_str).collect();
-    let shown = bearer(&token("anna", 60, &rooms));
-    let handshake = json!({"channel": "/meta/handshake"}).to_string();
-    let told = node.post("/bayeux", &shown, &handshake).await.json()[0].clone();
-    let error = told["error"].as_str().expect("it is refused");
-    let parts: Vec<_> = error.split(':').collect();
-    let [number, detail, code] = parts[..] else {
-        panic!("{error}");
-    };
-    assert_eq!((number, code), ("413", "payload_too_large"));
-    for part in ["the rights of the token", " 2048 ", "patterns"] {
-        assert!(detail.contains(part), "{error}");
-    }
-}
-
-#[tokio::test]
-async fn sessions_that_are_served_together_read_for_as_long_as_their_tokens_count() {
-    let keys = Keyring::default();
-    let slot = keys.add(KeySet::parse(SECRET).expect("a secret"));
-    let anybody = Template::parse("/a").expect("a channel");
-    let auth = AuthConfig {
-        keys,
-        anonymous: Templates([Vec::new(), vec![anybody], Vec::new()]),
-        ..AuthConfig::default()
-    };
-    let node = Node::configured(HttpConfig {
-        access: Access::new(auth, Env::system()),
-        streams_together_from: 1,
-        ..HttpConfig::default()
-    })
-    .await;
-    let mut all = Vec::new();
-    for (subject, seconds) in [("anna", 600), ("ben", 600), ("carl", 20)] {
-        let token = token(subject, seconds, &["subscribe /a"]);
-        let ext = json!({"ack": true, "authentication": {"token": token}});
-        all.push(Regular::on(node.connect().await, ext).await);
-    }
-    for data in 0..3 {
-        for one in &mut all {
-            one.wait().await;
-        }
-        // Whose token ends within a request's time stays by himself.
-        until_together(&node, 2).await;
-        node.publish("/a", &data.to_string()).await;
-        for one in &mut all {
-            assert_eq!(one.hears().await, [data]);
-        }
-    }
-    let [anna, ben, _] = &mut all[..] else {
-        panic!("there are three")
-    };
-    ben.ext = anna.ext.clone();
-    ben.wait().await;
-    assert_eq!(ben.told().await.1["successful"], false, "another's token");
-    anna.wait().await;
-    until_together(&node, 1).await;
-    slot.renew(KeySet::parse(&SECRET.replace("AAEC", "BAEC")).expect("another secret"));
-    let (data, last, _) = anna.told().await;
-    assert!(data.is_empty() && last["successful"] == false, "{last}");
 }

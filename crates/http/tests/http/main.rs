@@ -22,6 +22,7 @@ mod quotas;
 mod refusals;
 mod regular_sockets;
 mod regulars;
+mod session_tokens;
 mod tls;
 mod together;
 mod transports;

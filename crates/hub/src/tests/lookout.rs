@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::atomic::{AtomicBool, Ordering::SeqCst},
-    task::{Context, Poll, Wake},
+    task::{Context, Poll, Wake, Waker},
 };
 
 use halley_env::{BoxFuture, Rng};
@@ -161,6 +161,33 @@ async fn whoever_has_its_answer_wakes_one_other() {
         if let Some(next) = waiting.iter().position(woken) {
             assert_eq!(poll(&mut waiting.swap_remove(next)), Poll::Ready(true));
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nobody_waits_behind_those_who_stand_still() {
+    for is_separated in [false, true] {
+        let source = Source::new(1, 1);
+        let hub = hub(&Link::to(&source));
+        let interests = [channel("/a")];
+        let _warm = subscribe(&hub, &interests, Since::Latest).await;
+        let mut first = subscribe(&hub, &interests, Since::Latest).await;
+        assert!(first.take(ALL).unwrap().is_empty());
+        let request = request(&interests, Since::Cursor(first.cursor()));
+        let last = first.into_lookout(ALL);
+        let other = |_| hub.lookout(&request, ALL).unwrap().expect("others wait");
+        let others: Vec<_> = (0..4 * WAVE_READERS).map(other).collect();
+        let mut stand: Vec<_> = others.iter().map(|one| Box::pin(one.news())).collect();
+        let mut nobody = Context::from_waker(Waker::noop());
+        assert!((stand.iter_mut()).all(|one| one.as_mut().poll(&mut nobody).is_pending()));
+        let waits = tokio::spawn(async move { last.news().await.is_some() });
+        tokio::time::sleep(SHORT).await;
+        match is_separated {
+            true => hub.separate(),
+            false => drop(source.publish("/a")),
+        }
+        let told = tokio::time::timeout(SHORT, waits).await;
+        assert_eq!(told.expect("it is woken").unwrap(), !is_separated);
     }
 }
 

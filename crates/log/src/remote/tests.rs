@@ -456,6 +456,19 @@ async fn one_that_knows_no_leader_is_not_the_last_that_is_asked() {
     assert_eq!(log.barrier(shard, ms(5_000)).await, Ok(Revision::ZERO));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_question_whose_time_is_over_goes_to_no_upstream() {
+    let (log, links) = linked(&[1]);
+    log.formed().await;
+    links[0].replace(None);
+    let mut stands = log.barrier(SHARD, ms(5_000));
+    assert!(tokio::time::timeout(ms(1), &mut stands).await.is_err());
+    links[0].replace(Some(memory(1)));
+    tokio::time::sleep(ms(60_000)).await;
+    assert_eq!(stands.await, Err(LogError::NoLeader { shard: SHARD }));
+    assert!(log.is_connected());
+}
+
 /// Notes what is logged on this thread: its level and its message.
 #[derive(Clone, Debug, Default)]
 struct Lines(Arc<Mutex<Vec<String>>>);

@@ -143,10 +143,11 @@ impl<T> Cohort<T> {
         let (seats, shard) = (&self.kept.seats, self.kept.shard);
         let own = &mut place.each[usize::from(shard.get())];
         let at = *own.get_or_insert_with(|| seats.told().max(self.as_of));
+        let (log, env) = (self.sessions.hub().log(), self.sessions.env());
         tokio::select! {
             biased;
-            told = seats.tell_until(at, shard, self.sessions.hub().log().as_ref()) => told.map_err(|_| Apart)?,
-            () = self.sessions.env().clock.sleep(READ_TIME) => return Err(Apart),
+            told = seats.tell_until(at, shard, log, env) => told.map_err(|_| Apart)?,
+            () = env.clock.sleep(READ_TIME) => return Err(Apart),
         }
         Ok(place)
     }

@@ -51,6 +51,12 @@ impl Gate {
         *self.kept.lock().expect("a lock") = Some(now.expect("it is read"));
     }
 
+    async fn travel(&self) {
+        if !self.away.is_zero() {
+            tokio::time::sleep(self.away).await;
+        }
+    }
+
     pub(super) fn set_closed(&self, closed: bool) {
         self.closed.store(closed, Ordering::Release);
         self.opened.notify_waiters();
@@ -124,9 +130,7 @@ impl ShardLog for Lagging {
             return Box::pin(async { known });
         }
         Box::pin(async move {
-            if !self.1.away.is_zero() {
-                tokio::time::sleep(self.1.away).await;
-            }
+            self.1.travel().await;
             self.0.read(shard, query, at_least, deadline).await
         })
     }
@@ -146,7 +150,10 @@ impl ShardLog for Lagging {
         if self.1.read.lock().expect("a lock").is_some() {
             return Box::pin(async move { Err(LogError::NoLeader { shard }) });
         }
-        self.0.barrier(shard, deadline)
+        Box::pin(async move {
+            self.1.travel().await;
+            self.0.barrier(shard, deadline).await
+        })
     }
 }
 

@@ -1,6 +1,12 @@
 //! A clock that a test can set forward.
 
-use std::{sync::OnceLock, time::Duration};
+use std::{
+    sync::{
+        OnceLock,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use halley_env::{BoxFuture, Clock, SystemClock};
 use tokio::sync::watch;
@@ -11,6 +17,8 @@ pub(crate) struct Leaping {
     machine: SystemClock,
     added: watch::Sender<Duration>,
     stopped: OnceLock<Duration>,
+    /// What was added to the calendar.
+    added_ms: AtomicU64,
 }
 
 impl Leaping {
@@ -19,6 +27,7 @@ impl Leaping {
             machine: SystemClock::new(),
             added: watch::Sender::new(Duration::ZERO),
             stopped: OnceLock::new(),
+            added_ms: AtomicU64::new(0),
         }
     }
 
@@ -31,6 +40,12 @@ impl Leaping {
     pub(crate) fn leap(&self, time: Duration) {
         self.added.send_modify(|added| *added += time);
     }
+
+    /// The same in the calendar too, by which tokens end.
+    pub(crate) fn leap_in_calendar(&self, seconds: u64) {
+        self.added_ms.fetch_add(1_000 * seconds, Relaxed);
+        self.leap(Duration::from_secs(seconds));
+    }
 }
 
 impl Clock for Leaping {
@@ -40,7 +55,7 @@ impl Clock for Leaping {
     }
 
     fn wall_ms(&self) -> u64 {
-        self.machine.wall_ms()
+        self.machine.wall_ms() + self.added_ms.load(Relaxed)
     }
 
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {

@@ -6,6 +6,7 @@
 )]
 
 mod clock;
+mod distant;
 mod leaderless;
 mod line;
 mod socket;
@@ -30,6 +31,8 @@ use tokio::{
 };
 
 pub(crate) use clock::Leaping;
+use distant::Distant;
+pub(crate) use distant::Traffic;
 use leaderless::Leaderless;
 pub(crate) use line::{Asked, Http, Line, Reply, Sender, connect_h2};
 pub(crate) use socket::{HANDSHAKE, Socket};
@@ -113,7 +116,22 @@ impl Node {
         };
         let log = MemoryLog::start(memory, env.clone());
         let stuck = Arc::new(Leaderless(log.clone(), is_led));
-        Self::publishing(log, stuck, env, (config, QuotaConfig::default()))
+        let quotas = QuotaConfig::default();
+        Self::publishing(log.clone(), [log, stuck], env, (config, quotas))
+    }
+
+    /// That reads of a log which is not its own.
+    pub(crate) fn distant(config: HttpConfig, traffic: watch::Sender<Traffic>) -> Self {
+        let env = Env::system();
+        let memory = MemoryConfig {
+            cluster: ClusterId::new(0xabc),
+            shards: ShardCount::new(1).expect("a shard count"),
+            settings: Settings::default(),
+        };
+        let log = MemoryLog::start(memory, env.clone());
+        let distant = Arc::new(Distant(log.clone(), traffic));
+        let quotas = QuotaConfig::default();
+        Self::publishing(log.clone(), [distant, log], env, (config, quotas))
     }
 
     /// Whose clients have these quotas.
@@ -125,7 +143,7 @@ impl Node {
             settings: Settings::default(),
         };
         let log = MemoryLog::start(memory, env.clone());
-        Self::publishing(log.clone(), log, env, (config, quotas))
+        Self::publishing(log.clone(), [log.clone(), log], env, (config, quotas))
     }
 
     /// Another node of the same cluster: a listener and a hub of its own that follow the same log.
@@ -137,12 +155,17 @@ impl Node {
     /// `cargo xtask test` runs these tests once more with every stream served together with others, and with none, through
     /// buffers that take hardly anything: what a node writes is cut anywhere then.
     fn over(log: Arc<MemoryLog>, env: Env, config: HttpConfig) -> Self {
-        Self::publishing(log.clone(), log, env, (config, QuotaConfig::default()))
+        Self::publishing(
+            log.clone(),
+            [log.clone(), log],
+            env,
+            (config, QuotaConfig::default()),
+        )
     }
 
     fn publishing(
         log: Arc<MemoryLog>,
-        published: Arc<dyn ShardLog>,
+        [followed, published]: [Arc<dyn ShardLog>; 2],
         env: Env,
         (mut config, quotas): (HttpConfig, QuotaConfig),
     ) -> Self {
@@ -153,8 +176,7 @@ impl Node {
             config.streams_together_from = from;
         }
         let send_buffer = given("HALLEY_TEST_SEND_BUFFER_BYTES").unwrap_or(SEND_BUFFER_BYTES);
-        let shared: Arc<dyn ShardLog> = log.clone();
-        let hub = Hub::start(Arc::clone(&shared), env.clone(), HubConfig::default());
+        let hub = Hub::start(followed, env.clone(), HubConfig::default());
         let quotas = Quotas::new(quotas, Arc::clone(&env.clock));
         hub.limit(quotas.clone());
         let publisher = Publisher::new(published, env.clone()).within(quotas);

@@ -1,0 +1,78 @@
+//! A log as an edge has it: answers about changes of sessions take their time, which is as long as a test says.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use halley_env::BoxFuture;
+use halley_log::{Cluster, Following, LogError, MemoryLog, ReadAnswer, ReadQuery, ShardLog};
+use halley_shard::{Reply, Revision, ShardId};
+use tokio::sync::watch;
+
+/// Everything else is that of the log within.
+#[derive(Debug)]
+pub(crate) struct Distant(pub(crate) Arc<MemoryLog>, pub(crate) watch::Sender<Traffic>);
+
+/// What goes to and fro.
+#[derive(Debug, Default)]
+pub(crate) struct Traffic {
+    /// Answers about changes of sessions do not come.
+    pub(crate) is_held: bool,
+    /// Questions about changes up to some revision.
+    pub(crate) questions: usize,
+    /// Questions how far the leader is.
+    pub(crate) barriers: usize,
+}
+
+impl ShardLog for Distant {
+    fn cluster(&self) -> Option<Cluster> {
+        self.0.cluster()
+    }
+
+    fn feature_level(&self) -> u32 {
+        self.0.feature_level()
+    }
+
+    fn formed(&self) -> BoxFuture<'_, Cluster> {
+        self.0.formed()
+    }
+
+    fn submit(
+        &self,
+        shard: ShardId,
+        command: Bytes,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<Reply, LogError>> {
+        self.0.submit(shard, command, deadline)
+    }
+
+    fn follow(&self, shard: ShardId) -> Box<dyn Following> {
+        self.0.follow(shard)
+    }
+
+    fn read(
+        &self,
+        shard: ShardId,
+        query: ReadQuery,
+        at_least: Revision,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<ReadAnswer, LogError>> {
+        Box::pin(async move {
+            if matches!(query, ReadQuery::SessionsChanged(_)) {
+                let more = usize::from(at_least > Revision::ZERO);
+                self.1.send_modify(|traffic| traffic.questions += more);
+                let mut traffic = self.1.subscribe();
+                drop(traffic.wait_for(|traffic| !traffic.is_held).await);
+            }
+            self.0.read(shard, query, at_least, deadline).await
+        })
+    }
+
+    fn barrier(
+        &self,
+        shard: ShardId,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<Revision, LogError>> {
+        self.1.send_modify(|traffic| traffic.barriers += 1);
+        self.0.barrier(shard, deadline)
+    }
+}

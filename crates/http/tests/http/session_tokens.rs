@@ -1,0 +1,192 @@
+//! Sessions of Bayeux's clients where tokens are needed.
+
+use std::sync::Arc;
+
+use halley_auth::{Access, AuthConfig, KeySet, Keyring, Template, Templates};
+use halley_env::{Clock as _, Env, SystemClock};
+use halley_http::HttpConfig;
+use serde_json::{Value, json};
+use tokio::sync::watch;
+
+use crate::{
+    access::{SECRET, bearer, guarded, token, token_between},
+    harness::{Leaping, Node, Stream, Traffic},
+    regulars::{Regular, until_together},
+};
+
+/// For nodes that know the key of [`token`], and where anybody may publish to `/a`.
+fn auth(keys: Keyring) -> AuthConfig {
+    let anybody = Template::parse("/a").expect("a channel");
+    AuthConfig {
+        keys,
+        anonymous: Templates([Vec::new(), vec![anybody], Vec::new()]),
+        ..AuthConfig::default()
+    }
+}
+
+/// The request stands still while its token is in question, and the renewal asks the log the same as that request did.
+#[tokio::test]
+async fn a_token_may_end_while_its_request_waits_for_the_log() {
+    let (keys, clock) = (Keyring::default(), Arc::new(Leaping::new()));
+    let _slot = keys.add(KeySet::parse(SECRET).expect("a secret"));
+    let env = Env {
+        clock: clock.clone(),
+        ..Env::system()
+    };
+    let config = HttpConfig {
+        access: Access::new(auth(keys), env),
+        streams_together_from: 0,
+        ..HttpConfig::default()
+    };
+    let (traffic, mut seen) = watch::channel(Traffic::default());
+    let node = Node::distant(config, traffic.clone());
+    let now = clock.wall_ms() / 1_000;
+    let long = token_between("anna", (now - 60, now + 6_000), &["subscribe /a"]);
+    let (shown, short) = (bearer(&long), token("anna", 300, &["subscribe /a"]));
+    let post = async |message: Value| {
+        let answer = node.post("/bayeux", &shown, &message.to_string()).await;
+        answer.json()[0].clone()
+    };
+    let handshake = json!({
+        "channel": "/meta/handshake", "ext": {"ack": true, "authentication": {"token": short}},
+    });
+    let client = post(handshake).await["clientId"].clone();
+    let subscribe = json!({"channel": "/meta/subscribe", "clientId": client, "subscription": "/a"});
+    assert_eq!(post(subscribe).await["successful"], true);
+    let waits = post(json!({"channel": "/meta/connect", "clientId": client}));
+    let ends = async {
+        while node.subscriptions().await == 0 {
+            tokio::task::yield_now().await;
+        }
+        traffic.send_modify(|traffic| (traffic.is_held, traffic.questions) = (true, 0));
+        node.publish("/a", "1").await;
+        drop(seen.wait_for(|traffic| traffic.questions > 0).await);
+        traffic.send_modify(|traffic| traffic.barriers = 0);
+        clock.leap_in_calendar(600);
+        // The session has the other token now, and whoever waits for it is to hear of that.
+        drop(seen.wait_for(|traffic| traffic.barriers > 0).await);
+        traffic.send_modify(|traffic| traffic.is_held = false);
+        std::future::pending().await
+    };
+    let told = tokio::select! {
+        told = waits => told,
+        never = ends => never,
+    };
+    assert_eq!(told["data"], 1, "{told}");
+}
+
+#[tokio::test]
+async fn a_session_whose_token_is_over_goes_on_by_that_of_its_requests() {
+    let node = guarded(None, &[]).await;
+    let now = SystemClock::new().wall_ms() / 1_000;
+    // Older than the one of the handshake, and good for longer.
+    let long = token_between("anna", (now - 60, now + 600), &["subscribe /a"]);
+    let short = token("anna", 6, &["subscribe /a"]);
+    let shown = bearer(&long);
+    let post = async |message: Value| {
+        let answer = node.post("/bayeux", &shown, &message.to_string()).await;
+        answer.json()[0].clone()
+    };
+    let handshake = json!({
+        "channel": "/meta/handshake", "ext": {"ack": true, "authentication": {"token": short}},
+    });
+    let client = post(handshake).await["clientId"].clone();
+    let subscribe = json!({"channel": "/meta/subscribe", "clientId": client, "subscription": "/a"});
+    let subscribed = post(subscribe).await;
+    assert_eq!(subscribed["successful"], true, "{subscribed}");
+    // Whoever waits is answered a while before, as there may be a newer token.
+    let waits = async {
+        loop {
+            let told = post(json!({"channel": "/meta/connect", "clientId": client})).await;
+            if told["successful"] != true {
+                return told;
+            }
+        }
+    };
+    let over = async {
+        let mut stream = Stream::open(&node, "/v1/sse/a", &bearer(&short)).await;
+        while stream.block().await.is_some() {}
+        let publisher = bearer(&token("back end", 60, &["publish /a"]));
+        let published = node.post("/v1/publish/a", &publisher, "1").await;
+        assert_eq!(published.status, 200, "{published:?}");
+    };
+    let (told, ()) = tokio::join!(waits, over);
+    assert_eq!(told["data"], 1, "{told}");
+}
+
+/// Faye's client shakes hands again by itself, unless it is told never to: then its page is silent until it is loaded again.
+#[tokio::test]
+async fn a_refused_handshake_is_the_end_for_cometds_client_alone() {
+    let node = guarded(None, &[]).await;
+    let mut handshake = json!({
+        "channel": "/meta/handshake", "ext": {"authentication": {"token": "none"}},
+    });
+    for reconnect in ["retry", "none"] {
+        let answer = node.post("/bayeux", "", &handshake.to_string()).await;
+        let told = &answer.json()[0];
+        assert_eq!(told["successful"], false, "{told}");
+        assert_eq!(told["advice"]["reconnect"], reconnect, "{told}");
+        handshake["minimumVersion"] = json!("1.0");
+    }
+}
+
+#[tokio::test]
+async fn a_token_with_more_rights_than_a_session_keeps_is_refused_by_name() {
+    let node = guarded(None, &[]).await;
+    let rooms: Vec<_> = (0..200)
+        .map(|room| format!("subscribe /rooms/of/many/{room}"))
+        .collect();
+    let rooms: Vec<_> = rooms.iter().map(String::as_str).collect();
+    let shown = bearer(&token("anna", 60, &rooms));
+    let handshake = json!({"channel": "/meta/handshake"}).to_string();
+    let told = node.post("/bayeux", &shown, &handshake).await.json()[0].clone();
+    let error = told["error"].as_str().expect("it is refused");
+    let parts: Vec<_> = error.split(':').collect();
+    let [number, detail, code] = parts[..] else {
+        panic!("{error}");
+    };
+    assert_eq!((number, code), ("413", "payload_too_large"));
+    for part in ["the rights of the token", " 2048 ", "patterns"] {
+        assert!(detail.contains(part), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn sessions_that_are_served_together_read_for_as_long_as_their_tokens_count() {
+    let keys = Keyring::default();
+    let slot = keys.add(KeySet::parse(SECRET).expect("a secret"));
+    let node = Node::configured(HttpConfig {
+        access: Access::new(auth(keys), Env::system()),
+        streams_together_from: 1,
+        ..HttpConfig::default()
+    })
+    .await;
+    let mut all = Vec::new();
+    for (subject, seconds) in [("anna", 600), ("ben", 600), ("carl", 20)] {
+        let token = token(subject, seconds, &["subscribe /a"]);
+        let ext = json!({"ack": true, "authentication": {"token": token}});
+        all.push(Regular::on(node.connect().await, ext).await);
+    }
+    for data in 0..3 {
+        for one in &mut all {
+            one.wait().await;
+        }
+        // Whose token ends within a request's time stays by himself.
+        until_together(&node, 2).await;
+        node.publish("/a", &data.to_string()).await;
+        for one in &mut all {
+            assert_eq!(one.hears().await, [data]);
+        }
+    }
+    let [anna, ben, _] = &mut all[..] else {
+        panic!("there are three")
+    };
+    ben.ext = anna.ext.clone();
+    ben.wait().await;
+    assert_eq!(ben.told().await.1["successful"], false, "another's token");
+    anna.wait().await;
+    until_together(&node, 1).await;
+    slot.renew(KeySet::parse(&SECRET.replace("AAEC", "BAEC")).expect("another secret"));
+    let (data, last, _) = anna.told().await;
+    assert!(data.is_empty() && last["successful"] == false, "{last}");
+}
