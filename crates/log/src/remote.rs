@@ -262,6 +262,10 @@ impl RemoteLog {
         let mut target = self.link.preferred();
         while self.link.cluster() == Some(cluster) && shard.get() < cluster.shards.get() {
             let left = ends.saturating_sub(env.clock.monotonic());
+            // Whoever asks may have stood still: without any time, the best upstream would fail.
+            if left.is_zero() && !deadline.is_zero() {
+                break;
+            }
             let patience = left.min(limits::ATTEMPT_MAX);
             let error = match self
                 .link
@@ -294,10 +298,6 @@ impl RemoteLog {
                 break;
             }
             env.clock.sleep(wait).await;
-            // Whoever asks may have stood still: without any time, the best upstream would fail.
-            if env.clock.monotonic() >= ends {
-                break;
-            }
         }
         Err(last)
     }
