@@ -65,8 +65,8 @@ export function follow(channel, _history, on) {
 }
 
 export const publish = (channel, message, id) => new Promise((resolve, reject) => {
-  cometd.publish(channel, { ...message, id, time: Date.now() }, ({ successful, error, failure }) => {
+  cometd.publish(channel, { ...message, id, time: Date.now() }, ({ successful, error }) => {
     if (successful) resolve();
-    else reject(new Error(error || (failure && failure.reason) || "no answer"));
+    else reject(new Error(error || "no answer"));
   });
 });
