@@ -323,12 +323,14 @@ async fn firefox_is_given_everything_by_every_transport() {
     over_a_cluster("firefox", &["node", FIREFOX], &arguments).await;
 }
 
-/// Seconds in which nodes are killed.
+/// Seconds in which nodes are killed, and for which some clients reach none.
 #[tokio::test]
 async fn cometd_and_faye_do_not_notice_when_their_node_dies() {
     let seconds = std::env::var("HALLEY_BAYEUX_SECONDS").unwrap_or_else(|_| "16".to_owned());
     let seconds = format!("seconds={seconds}");
-    let arguments = [&script("bayeux.mjs"), seconds.as_str()];
+    let away = std::env::var("HALLEY_BAYEUX_AWAY_SECONDS").unwrap_or_else(|_| "3".to_owned());
+    let away = format!("away={away}");
+    let arguments = [&script("bayeux.mjs"), seconds.as_str(), away.as_str()];
     over_a_cluster("cometd and faye", &["node"], &arguments).await;
 }
 

@@ -81,7 +81,7 @@ impl Plan {
         }
         let rng = SeededRng::new(seed ^ 0x6f75_7461);
         if rng.chance(3) {
-            plan.outage = Some(Duration::from_secs(rng.between(11 * 60, 14 * 60)));
+            plan.outage = Some(Duration::from_secs(rng.between(21 * 60, 24 * 60)));
         }
         plan
     }

@@ -46,6 +46,11 @@ const CLIENTS: &[Count] = &[
         "seconds in which a node is killed every five under CometD's and Faye's clients",
     ),
     (
+        "HALLEY_BAYEUX_AWAY_SECONDS",
+        "630",
+        "seconds for which some of these clients reach no node, so that their sessions end",
+    ),
+    (
         "HALLEY_IDLE_SECONDS",
         "300",
         "seconds for which a stream behind nginx and HAProxy is idle before it must deliver",

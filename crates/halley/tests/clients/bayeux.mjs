@@ -2,7 +2,8 @@
 // replicas and an edge, while these are killed in turn. What is published through a node's own interface must come to each client.
 // Then some of them say everything else that they can.
 //
-// usage: node bayeux.mjs [clients=3] [seconds=16] [only=NAME] [together=1]
+// usage: node bayeux.mjs [clients=3] [seconds=16] [away=3] [only=NAME] [together=1]
+//   away: for so many seconds some reach no node in the end; from 600 on their sessions are over then
 //   together: sessions are served in cohorts however few they are, and all but those by scripts must have stayed in one
 //   HALLEY_BINARY, HALLEY_BASE_PORT: a cluster of its own; HALLEY_TEST_CLIENTS: a folder with node_modules
 import assert from "node:assert/strict";
@@ -18,7 +19,7 @@ import { cluster, until } from "./cluster.mjs";
 import { COMETD, speaking } from "./speaking.mjs";
 
 const given = Object.fromEntries(process.argv.slice(2).map((pair) => pair.split("=")));
-const { clients: count = 3, seconds = 16, only = "", together } = given;
+const { clients: count = 3, seconds = 16, away = 3, only = "", together } = given;
 const clients = `${process.env.HALLEY_TEST_CLIENTS}/`;
 const load = (name, file) => import(pathToFileURL(join(clients, "node_modules", name, file)));
 const { adapt } = await load("cometd-nodejs-client", "cometd-nodejs-client.js");
@@ -54,8 +55,12 @@ let next = 0;
 
 /** Each connection goes to the next node that takes it. */
 async function balancer(nodes) {
+  const open = new Set();
+  let isCut = false;
   const server = createServer((client) => {
     client.on("error", () => {});
+    if (isCut) return void client.destroy();
+    open.add(client.once("close", () => open.delete(client)));
     const attempt = (left) => {
       const [host, port] = nodes[next++ % nodes.length].http.split(":");
       const upstream = connect(Number(port), host);
@@ -75,7 +80,12 @@ async function balancer(nodes) {
     attempt(nodes.length);
   }).listen(0, "127.0.0.1");
   await once(server, "listening");
-  return { url: `http://127.0.0.1:${server.address().port}/bayeux`, close: () => server.close() };
+  /** Whether nobody gets through from now on. */
+  const cut = (is) => {
+    isCut = is;
+    if (is) open.forEach((client) => client.destroy());
+  };
+  return { url: `http://127.0.0.1:${server.address().port}/bayeux`, cut, close: () => server.close() };
 }
 
 /** One of CometD's clients; `confirms` with its extension for that. */
@@ -226,10 +236,17 @@ if (together) {
     return rounds === 3;
   }, () => `${regulars} stay in cohorts, not ${members}`);
 }
+const writers = [];
+for (const transport of ["long-polling", "websocket"]) {
+  writers.push({ kind: "cometd", transport, ...await cometd(url, transport, true, []) });
+  writers.push({ kind: "faye", transport, ...await faye_(url, transport, []) });
+}
 let kills = true;
 const killing = kill().finally(() => { kills = false; });
+const publishing = writers.map(publishes);
 while (kills) await publish(0.2);
 await killing;
+await Promise.all(publishing.map(async (checks) => (await checks)()));
 await publish(1);
 const expected = Array.from({ length: published }, (_, n) => n);
 for (const client of all) {
@@ -246,9 +263,64 @@ await Promise.all(all.map(({ connection }) => connection.close()));
 for (const transport of Object.keys(TRANSPORTS)) await cometdSaysTheRest(transport);
 for (const transport of ["websocket", "long-polling"]) await fayeSaysTheRest(transport);
 if (!together) await cometdChangesItsTransport();
+if (!together) await someAreAway();
 close();
 await nodes.stop();
 process.exit();
+
+/** Publishes for as long as nodes are killed. Gives the check that nothing is stored twice, and all that was acknowledged is. */
+async function publishes({ kind, transport, client, close: leave }) {
+  const [channel, acknowledged] = [`/published/${kind}/${transport}`, []];
+  for (let n = 0; kills; n += 1) {
+    const isStored = kind === "faye"
+      ? await client.publish(channel, n).then(() => true, () => false)
+      : (await new Promise((told) => client.publish(channel, n, told))).successful;
+    if (isStored) acknowledged.push(n);
+    await new Promise((resolve) => setTimeout(resolve, 100 + 2 * seconds));
+  }
+  return async () => {
+    const { events } = await (await fetch(`${nodes.urls[0]}/v1/history${channel}?limit=1000`)).json();
+    const stored = events.map(({ data }) => data);
+    assert.ok(acknowledged.length > 0, channel);
+    assert.deepEqual(stored.filter((n) => acknowledged.includes(n)), acknowledged, channel);
+    assert.equal(new Set(stored).size, stored.length, `${channel}: none is stored twice`);
+    await leave();
+  };
+}
+
+/** While its session lasts a client goes on with what came meanwhile; afterwards it shakes hands again, once. */
+async function someAreAway() {
+  const [channel, isOver, own] = ["/rest/away", away >= 600, await balancer(nodes.nodes)];
+  const opens = [["long-polling", true], ["websocket", true], ["long-polling", false]]
+    .map(([transport, confirms]) => (hear) => cometd(own.url, transport, confirms, [channel], hear));
+  opens.push((hear) => faye_(own.url, "long-polling", [channel], hear));
+  const all = await Promise.all(opens.map(async (open) => {
+    const got = new Set();
+    return { got, ...await open((data) => got.add(data)) };
+  }));
+  const allHear = (data) => until(() => all.every(({ got }) => got.has(data)), () => `all hear ${data}`);
+  for (const data of ["first", "before"]) {
+    await tell(channel, data);
+    await allHear(data);
+  }
+  own.cut(true);
+  await tell(channel, "meanwhile");
+  await new Promise((resolve) => setTimeout(resolve, away * 1000));
+  own.cut(false);
+  if (isOver) {
+    await until(() => all.every(({ handshakes }) => handshakes() > 1), () => "all shake hands again");
+    // Faye's client does so by itself.
+    for (const { client, got } of all.slice(0, -1)) client.subscribe(channel, ({ data }) => got.add(data));
+  }
+  await until(async () => {
+    await tell(channel, "after");
+    return all.every(({ got }) => got.has("after"));
+  }, () => "all hear again");
+  const found = all.map(({ got, handshakes }) => [got.has("meanwhile"), handshakes()]);
+  assert.deepEqual(found, all.map(() => (isOver ? [false, 2] : [true, 1])));
+  await Promise.all(all.map(({ close: leave }) => leave()));
+  own.close();
+}
 
 /** An extension by which no node knows the session that a client has now, as after a long absence. */
 function forgetting() {

@@ -3,6 +3,7 @@
 // usage: node --test rights.test.mjs
 //   HALLEY_BINARY, HALLEY_BASE_PORT: a cluster of its own; HALLEY_TEST_CLIENTS: a folder with node_modules
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -18,7 +19,7 @@ const folder = mkdtempSync(join(tmpdir(), "halley-rights-"));
 const SESSIONS = 30;
 
 let nodes;
-const { say, open, hear } = speaking(() => nodes);
+const { say, open, hear, wait } = speaking(() => nodes);
 before(async () => {
   const keys = join(folder, "key.json");
   writeFileSync(keys, JSON.stringify({ kty: "oct", k: secret.toString("base64url") }));
@@ -31,8 +32,8 @@ after(async () => {
 });
 
 /** What a message has that shows a token of `subject`, who may read and write in `channels` for so many seconds. */
-function shows(subject, channels, expiresIn = 600) {
-  const token = jwt.sign({ halley: { subscribe: channels, publish: channels } }, secret, { subject, expiresIn });
+function shows(subject, channels, expiresIn = 600, claims = {}) {
+  const token = jwt.sign({ ...claims, halley: { subscribe: channels, publish: channels } }, secret, { subject, expiresIn });
   return { ext: { ack: true, authentication: { token } } };
 }
 
@@ -52,6 +53,24 @@ test("every node goes by the token of the handshake, from the next request on", 
   }
   const errors = await tries(await open(), "/anna/1");
   assert.ok(errors.every((error) => error.startsWith("401:")), `without a token: ${errors}`);
+});
+
+test("a session whose token is revoked, by its name or its subject, ends waiting and does no more", async () => {
+  const opens = (subject, jti) => open("/revoked", { ...CONFIRMS, ...shows(subject, ["/revoked"], 600, { jti }) });
+  const [named, others, stays] = [await opens("carl", "one"), await opens("dora", "two"), await opens("carl", "three")];
+  const waiting = [say(connect(named), 3), say(connect(others), 1)];
+  await wait(2);
+  const boss = jwt.sign({ halley: { manage: ["/**"] } }, secret, { expiresIn: 600 });
+  for (const which of [["--id", "one"], ["--subject", "dora"]]) {
+    execFileSync(process.env.HALLEY_BINARY, ["token", "revoke", ...which, "--server", nodes.nodes[0].grpc, "--token", boss], { env: {} });
+  }
+  for (const [{ error }] of await Promise.all(waiting)) assert.equal(error, "401::unauthenticated");
+  for (const node of nodes.urls.keys()) {
+    for (const clientId of [named, others]) {
+      await until(async () => (await tries(clientId, "/revoked", node)).every((error) => error.startsWith("401:")), () => `node ${node} refuses`);
+    }
+    assert.deepEqual(await tries(stays, "/revoked", node), ["", ""]);
+  }
 });
 
 test("a later token of the same subject takes its place, and one of another is refused", async () => {

@@ -190,3 +190,25 @@ async fn sessions_that_are_served_together_read_for_as_long_as_their_tokens_coun
     let (data, last, _) = anna.told().await;
     assert!(data.is_empty() && last["successful"] == false, "{last}");
 }
+
+#[tokio::test]
+async fn a_token_that_comes_as_everywhere_else_is_kept_by_the_session() {
+    let node = guarded(Some("token"), &[]).await;
+    let token = token("anna", 600, &["subscribe /a"]);
+    let cookie = format!("cookie: token={token}\r\nsec-fetch-site: same-origin\r\n");
+    for (target, headers) in [
+        (format!("/bayeux?token={token}"), String::new()),
+        ("/bayeux".to_owned(), bearer(&token)),
+        ("/bayeux".to_owned(), cookie),
+    ] {
+        let handshake = json!({"channel": "/meta/handshake"}).to_string();
+        let told = node.post(&target, &headers, &handshake).await.json();
+        let id = &told[0]["clientId"];
+        let subscribe =
+            |to| json!({"channel": "/meta/subscribe", "clientId": id, "subscription": to});
+        let both = json!([subscribe("/a"), subscribe("/b")]).to_string();
+        let told = node.post("/bayeux", "", &both).await.json();
+        assert_eq!(told[0]["successful"], true, "{headers}: {told}");
+        assert_eq!(told[1]["error"], "403:/b:forbidden", "{headers}");
+    }
+}

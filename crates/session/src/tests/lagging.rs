@@ -324,3 +324,35 @@ async fn a_node_with_a_copy_looks_for_changes_only_once_that_has_moved() {
         assert!(released - ended < 2 * crate::limits::WATCH_EVERY);
     }
 }
+
+/// Its client would shake hands again, and lose what came meanwhile.
+#[tokio::test(start_paused = true)]
+async fn a_node_that_is_cut_off_calls_no_session_unknown() {
+    let (nodes, gate) = nodes_behind(Duration::ZERO, Settings::default());
+    let name = nodes.open(true).await;
+    let old = Name {
+        born_s: name.born_s - 3_600,
+        ..name
+    };
+    *gate.read.lock().expect("a lock") = Some(ReadAnswer::Session {
+        session: None,
+        idle_ms: 0,
+        as_of: Revision::new(u64::MAX),
+    });
+    let node = &nodes.each[0];
+    let refusals = async || {
+        let connected = node.connect(asked(&old, 1, 0, Duration::ZERO)).await;
+        let subscribed = node.subscribe(&old, vec![interest("/a")]).await;
+        [
+            connected.err(),
+            subscribed.err(),
+            node.look(&old).await.err(),
+        ]
+    };
+    let cut_off = Some(Refused::Log(LogError::NoLeader {
+        shard: ShardId::new(0),
+    }));
+    assert_eq!(refusals().await, [(); 3].map(|()| cut_off.clone()));
+    *gate.read.lock().expect("a lock") = None;
+    assert_eq!(refusals().await, [(); 3].map(|()| Some(Refused::Unknown)));
+}
