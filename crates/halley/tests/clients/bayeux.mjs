@@ -279,7 +279,10 @@ async function publishes({ kind, transport, client, close: leave }) {
     await new Promise((resolve) => setTimeout(resolve, 100 + 2 * seconds));
   }
   return async () => {
-    const { events } = await (await fetch(`${nodes.urls[0]}/v1/history${channel}?limit=1000`)).json();
+    const { events } = await until(async () => {
+      const answer = await fetch(`${nodes.urls[0]}/v1/history${channel}?limit=1000&consistency=linearizable`);
+      return answer.ok && answer.json();
+    }, () => `the history of ${channel}`);
     const stored = events.map(({ data }) => data);
     assert.ok(acknowledged.length > 0, channel);
     assert.deepEqual(stored.filter((n) => acknowledged.includes(n)), acknowledged, channel);
