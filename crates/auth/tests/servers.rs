@@ -226,16 +226,7 @@ async fn a_node_that_starts_again_refuses_nobody_before_it_knows_the_keys() {
 async fn a_hook_that_does_not_answer_is_not_asked_for_the_rest_of_a_batch() {
     let (env, _) = machine();
     let server = Server::start(Answer::Say(200, "{\"allow\":true,\"seconds\":60}".into())).await;
-    let hook = HookConfig {
-        url: server.url(),
-        headers: Vec::new(),
-        secret: None,
-    };
-    let config = AuthConfig {
-        hook: Some(hook),
-        ..AuthConfig::default()
-    };
-    let access = access(config, &env);
+    let access = access(asking(&server), &env);
     let asks = access.caller(None, |_| None).expect("no token, no mistake");
     let last = Interest::Channel(ChannelName::parse("/a/99").expect("a name"));
     let known = access.allow(&asks, Verb::Publish, &last);
@@ -272,16 +263,7 @@ async fn a_hook_that_does_not_answer_is_not_asked_for_the_rest_of_a_batch() {
 async fn questions_of_a_client_that_stands_still_keep_no_others_from_the_hook() {
     let (env, _) = machine();
     let server = Server::start(Answer::Say(200, r#"{"allow":true,"seconds":60}"#.into())).await;
-    let hook = HookConfig {
-        url: server.url(),
-        headers: Vec::new(),
-        secret: None,
-    };
-    let config = AuthConfig {
-        hook: Some(hook),
-        ..AuthConfig::default()
-    };
-    let access = access(config, &env);
+    let access = access(asking(&server), &env);
     let asks = access.caller(None, |_| None).expect("no token, no mistake");
     let ask = async |number: u32| {
         let wanted = interest(&format!("/a/{number}")).expect("a name");
@@ -293,4 +275,17 @@ async fn questions_of_a_client_that_stands_still_keep_no_others_from_the_hook() 
     }
     assert!(ask(0).await);
     assert_eq!(join_all(stands).await, [true; 64]);
+}
+
+/// Of a node that asks `server` for everything.
+fn asking(server: &Server) -> AuthConfig {
+    let hook = HookConfig {
+        url: server.url(),
+        headers: Vec::new(),
+        secret: None,
+    };
+    AuthConfig {
+        hook: Some(hook),
+        ..AuthConfig::default()
+    }
 }

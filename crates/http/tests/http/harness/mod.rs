@@ -109,12 +109,7 @@ impl Node {
     /// The same with settings of its own.
     pub(crate) fn led_with(config: HttpConfig, is_led: watch::Receiver<bool>) -> Self {
         let env = Env::system();
-        let memory = MemoryConfig {
-            cluster: ClusterId::new(0xabc),
-            shards: ShardCount::new(1).expect("a shard count"),
-            settings: Settings::default(),
-        };
-        let log = MemoryLog::start(memory, env.clone());
+        let log = one_shard(&env);
         let stuck = Arc::new(Leaderless(log.clone(), is_led));
         let quotas = QuotaConfig::default();
         Self::publishing(log.clone(), [log, stuck], env, (config, quotas))
@@ -123,12 +118,7 @@ impl Node {
     /// That reads of a log which is not its own.
     pub(crate) fn distant(config: HttpConfig, traffic: watch::Sender<Traffic>) -> Self {
         let env = Env::system();
-        let memory = MemoryConfig {
-            cluster: ClusterId::new(0xabc),
-            shards: ShardCount::new(1).expect("a shard count"),
-            settings: Settings::default(),
-        };
-        let log = MemoryLog::start(memory, env.clone());
+        let log = one_shard(&env);
         let distant = Arc::new(Distant(log.clone(), traffic));
         let quotas = QuotaConfig::default();
         Self::publishing(log.clone(), [distant, log], env, (config, quotas))
@@ -137,12 +127,7 @@ impl Node {
     /// Whose clients have these quotas.
     pub(crate) fn limited(config: HttpConfig, quotas: QuotaConfig) -> Self {
         let env = Env::system();
-        let memory = MemoryConfig {
-            cluster: ClusterId::new(0xabc),
-            shards: ShardCount::new(1).expect("a shard count"),
-            settings: Settings::default(),
-        };
-        let log = MemoryLog::start(memory, env.clone());
+        let log = one_shard(&env);
         Self::publishing(log.clone(), [log.clone(), log], env, (config, quotas))
     }
 
@@ -263,6 +248,16 @@ impl Node {
             .expect("a result names its cursor")
             .to_owned()
     }
+}
+
+/// A log with the contract's settings.
+fn one_shard(env: &Env) -> Arc<MemoryLog> {
+    let memory = MemoryConfig {
+        cluster: ClusterId::new(0xabc),
+        shards: ShardCount::new(1).expect("a shard count"),
+        settings: Settings::default(),
+    };
+    MemoryLog::start(memory, env.clone())
 }
 
 /// A number from the environment, if it has one of this name.
