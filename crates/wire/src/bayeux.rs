@@ -29,7 +29,7 @@ pub use publishes::{Publishes, lacks_room_for_key};
 pub use signs::Signs;
 pub use steps::{Step, Steps};
 pub use turns::Turns;
-pub use usual::{Usual, UsualAnswer};
+pub use usual::{Usual, UsualAnswer, Wording};
 pub use wishes::Replay;
 
 /// Where clients shake hands.

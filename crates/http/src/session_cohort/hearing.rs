@@ -7,7 +7,6 @@ use std::io::ErrorKind;
 
 use halley_net::Spoke;
 use halley_session::{Came, Cohort};
-use halley_wire::bayeux::Usual;
 
 use super::{
     member::{Member, Way},
@@ -135,7 +134,7 @@ impl Open {
         let member = self.cohort.with(number)?;
         let (body, browser) = next.unzip();
         let body = body.filter(|body| body.len() <= front.config().limits.body_bytes);
-        let usual = body.and_then(Usual::read);
+        let usual = body.and_then(|body| self.wording.read(body));
         let Some(usual) = usual.filter(|usual| member.regular.is_like(usual)) else {
             // Others may share its connection, as behind a proxy: coming and going would cost more than is saved.
             if matches!(member.way, Way::Polls(_)) {

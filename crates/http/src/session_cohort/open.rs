@@ -6,6 +6,7 @@ use std::{future::pending, io, sync::Arc, task::Waker, time::Duration};
 
 use halley_net::Gathering;
 use halley_session::{Apart, Batch, Cohort, Fit, Kind};
+use halley_wire::bayeux::Wording;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::{
@@ -28,6 +29,8 @@ pub(super) struct Open {
     pub(super) front: Arc<Front>,
     pub(super) cohort: Cohort<Member>,
     pub(super) gathering: Gathering,
+    /// How its members word their requests.
+    pub(super) wording: Wording,
     /// Whose session has changed.
     ears: Arc<Ears>,
     /// Has come, and was not looked at yet.
@@ -103,6 +106,7 @@ impl Open {
             changes: front.access().changes(),
             gathering: Gathering::new(front.seats()).ok()?,
             cohort: Cohort::begin(kind.clone(), first.connect.connecting()).await?,
+            wording: Wording::default(),
             ears: Arc::default(),
             comer: None,
             ahead: Vec::new(),

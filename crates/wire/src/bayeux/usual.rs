@@ -2,11 +2,15 @@
 //!
 //! Invariant: what is read here means the same to [`super::parse`], and what is written is what [`Answer`] writes.
 
+mod wording;
+
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::{Acks, Advice, Answer, CONNECT};
 use crate::json;
+
+pub use wording::Wording;
 
 /// A request for events that came alone, has a number, wants to wait for as long as it may, and does not ask for the time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +39,8 @@ struct Members<'a> {
 
 #[derive(Default, Deserialize)]
 struct Ext<'a> {
-    ack: Option<i64>,
+    #[serde(borrow)]
+    ack: Option<&'a RawValue>,
     #[serde(borrow)]
     authentication: Option<&'a RawValue>,
     #[serde(default)]
@@ -61,7 +66,11 @@ impl<'a> Usual<'a> {
     /// Reads a body; nothing where it is anything else, or written unusually.
     #[must_use]
     pub fn read(body: &'a [u8]) -> Option<Self> {
-        let text = std::str::from_utf8(body).ok()?;
+        Self::read_text(std::str::from_utf8(body).ok()?).map(|(usual, _)| usual)
+    }
+
+    /// The same of a text; and what it confirms as that is written there.
+    fn read_text(text: &'a str) -> Option<(Self, Option<&'a str>)> {
         let listed = text.strip_prefix('[').and_then(|one| one.strip_suffix(']'));
         let Members {
             channel,
@@ -76,12 +85,15 @@ impl<'a> Usual<'a> {
             timesync: Absent,
         } = member(ext)?;
         let Authentication { token } = member(authentication)?;
-        (channel == CONNECT && id.get() != "null").then(|| Self {
+        let ack = ack.map(RawValue::get);
+        let number: Option<i64> = ack.map(serde_json::from_str).transpose().ok()?;
+        let usual = Self {
             id: id.get(),
             client: client_id,
-            ack: ack.filter(|ack| *ack != -1).unwrap_or_default(),
+            ack: number.filter(|ack| *ack != -1).unwrap_or_default(),
             token,
-        })
+        };
+        (channel == CONNECT && usual.id != "null").then_some((usual, ack))
     }
 }
 

@@ -1,7 +1,11 @@
 //! The usual request and its answer, held against those of any message.
 
 use bytes::Bytes;
-use proptest::{prelude::*, test_runner::RngSeed};
+use proptest::{
+    prelude::*,
+    sample::{Index, select},
+    test_runner::RngSeed,
+};
 
 use super::*;
 use crate::{
@@ -42,8 +46,40 @@ fn what_clients_write_is_usual() {
         r#"[{"id":"7","channel":"/meta/connect","connectionType":"long-polling","clientId":"c","ext":{"ack":17179869185}}]"#,
         r#"[{"channel":"/meta/connect","clientId":"c","connectionType":"long-polling","id":"a"}]"#,
         r#"{"id":7,"channel":"/meta/connect","clientId":"c","ext":{"authentication":{"token":"t"},"own":[1]}}"#,
+        r#"{"id":7,"channel":"/meta/connect","clientId":"c","ext":{"ack":null}}"#,
+        r#"{"id":7,"channel":"/meta/connect","clientId":"c","ext":{"ack": -9 }}"#,
     ] {
         assert!(is_read_alike(body), "{body}");
+    }
+}
+
+/// How clients word a request, with `ID`, `CLIENT`, `ACK` and `TOKEN` for its values.
+const WORDINGS: [&str; 4] = [
+    r#"[{"id":ID,"channel":"/meta/connect","connectionType":"long-polling","clientId":CLIENT,"ext":{"ack":ACK}}]"#,
+    r#"[{"channel":"/meta/connect","clientId":CLIENT,"connectionType":"long-polling","id":ID}]"#,
+    r#"{"ext":{"authentication":{"token":TOKEN},"ack":ACK},"clientId":CLIENT,"channel":"/meta/connect","id":ID}"#,
+    r#"[{ "id": ID , "größe": "ID", "channel": "/meta/connect", "clientId": CLIENT }]"#,
+];
+
+fn worded(wording: &str, values: [&str; 4]) -> String {
+    let names = ["ID", "CLIENT", "ACK", "TOKEN"].into_iter().zip(values);
+    names.fold(wording.to_owned(), |text, (name, value)| {
+        text.replacen(name, value, 1)
+    })
+}
+
+#[test]
+fn the_next_request_of_any_client_is_not_parsed() {
+    for words in WORDINGS {
+        let mut wording = Wording::default();
+        let first = worded(words, [r#""9""#, r#""c""#, "-1", r#""t""#]);
+        assert!(wording.compare(&first).is_none());
+        assert!(wording.read(first.as_bytes()).is_some(), "{first}");
+        for id in [r#""10""#, "10"] {
+            let next = worded(words, [id, r#""other""#, "17179869185", r#""a.b-c_d""#]);
+            let parsed = Usual::read(next.as_bytes()).expect(&next);
+            assert_eq!(wording.compare(&next), Some(parsed), "{next}");
+        }
     }
 }
 
@@ -98,15 +134,68 @@ const ODD: &[&str] = &[
     r#""x":"\ud800""#,
 ];
 
+const TEXTS: &[&str] = &[r#""7""#, r#""""#, r#""größe""#, r#""a.b-c""#];
+const NUMBERS: &[&str] = &["0", "7", "17179869185", "999999999999999999"];
+const ODD_VALUES: &[&str] = &[
+    "",
+    "-1",
+    "-0",
+    "07",
+    "1.5",
+    "1e3",
+    "9223372036854775807",
+    "9223372036854775808",
+    "99999999999999999999999999",
+    "null",
+    "[1]",
+    "\"",
+    "\"\t\"",
+    r#""\u0037""#,
+    r#""a\"""#,
+    r#""a\""#,
+    r#""a","id":"b""#,
+    r#""a","advice":{},"b":"""#,
+    r#"7,"timesync":7"#,
+];
+
+/// One that is `usual` in its place, mostly.
+fn value(usual: &'static [&str]) -> impl Strategy<Value = &'static str> {
+    let any = [TEXTS, NUMBERS, ODD_VALUES].concat();
+    prop_oneof![4 => select(usual), 1 => select(any)]
+}
+
+fn request() -> impl Strategy<Value = String> {
+    let values = [value(TEXTS), value(TEXTS), value(NUMBERS), value(TEXTS)];
+    let behind = prop_oneof![9 => Just(""), 1 => select(&[" ", "]", ",{}"][..])];
+    (select(&WORDINGS[..]), values, behind)
+        .prop_map(|(wording, values, behind)| worded(wording, values) + behind)
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 2_000, rng_seed: RngSeed::Fixed(25), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn nothing_is_read_otherwise_than_of_any_message(
         usual in proptest::sample::subsequence(vec![r#""id":"1""#, r#""channel":"/meta/connect""#, r#""clientId":"c""#], 2..=3),
-        odd in proptest::collection::vec(proptest::sample::select(ODD), 0..3),
-        (before, behind) in proptest::sample::select(vec![("[{", "}]"), ("[{", "}]"), ("{", "}"), ("[ {", "} ]"), ("[{", "},{}]"), ("[[{", "}]]"), ("[{", "}"), ("[\u{c}{", "}]")]),
+        odd in proptest::collection::vec(select(ODD), 0..3),
+        (before, behind) in select(vec![("[{", "}]"), ("[{", "}]"), ("{", "}"), ("[ {", "} ]"), ("[{", "},{}]"), ("[[{", "}]]"), ("[{", "}"), ("[\u{c}{", "}]")]),
     ) {
         is_read_alike(&format!("{before}{}{behind}", [usual, odd].concat().join(",")));
+    }
+
+    #[test]
+    fn no_request_is_read_otherwise_for_those_before_it(requests in proptest::collection::vec(request(), 20)) {
+        let mut wording = Wording::default();
+        for request in &requests {
+            prop_assert_eq!(wording.read(request.as_bytes()), Usual::read(request.as_bytes()), "{}", request);
+        }
+    }
+
+    #[test]
+    fn nor_one_that_differs_in_any_byte(request in request(), at: Index, byte: u8) {
+        let (mut wording, mut body) = (Wording::default(), request.into_bytes());
+        wording.read(&body);
+        *at.get_mut(&mut body) = byte;
+        prop_assert_eq!(wording.read(&body), Usual::read(&body));
     }
 }
