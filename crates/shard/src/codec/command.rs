@@ -6,7 +6,7 @@ use super::{
     Codec, DecodeError, Form,
     position::take_producer,
     primitive::{
-        put_number, reserve, take_bounded, take_byte, take_fixed, take_flag, take_number, take_text,
+        put_number, take_bounded, take_byte, take_fixed, take_flag, take_number, take_text,
     },
     publish::{self, put_publish, read_publish},
     sessions::{pass_change, take_fixed_16, take_places},
@@ -198,7 +198,8 @@ fn capacity(command: &Command) -> usize {
 
 fn take_changes(input: &mut Bytes) -> Result<Vec<OfSession>, DecodeError> {
     let count = count_changes(input)?;
-    let mut changes = reserve(count, input);
+    // A change takes several times its bytes, and a list that grows is copied.
+    let mut changes = Vec::with_capacity(count.min(input.len() / size_of::<SessionId>()));
     for _ in 0..count {
         changes.push((SessionId::take(input)?, SessionChange::take(input)?));
     }

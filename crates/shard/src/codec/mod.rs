@@ -8,7 +8,7 @@
 //!
 //! Invariants: one value has one encoding, so that equal bytes mean equal values and the reverse; whatever
 //! decodes is within [`crate::limits`]; hostile bytes cost a refusal, never a panic nor more memory than
-//! they are long. The golden files of `tests/golden` hold every form to the byte.
+//! valid ones of their length. The golden files of `tests/golden` hold every form to the byte.
 
 mod answer;
 mod change;

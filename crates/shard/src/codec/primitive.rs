@@ -9,11 +9,12 @@ use super::{Codec, DecodeError};
 
 /// Seven bits a byte, the lowest first; the high bit says that more follow.
 pub(super) fn put_number(mut value: u64, out: &mut BytesMut) {
+    // `extend_from_slice` is inlined; `put_u8` calls `memcpy` for each byte.
     while value >= 0x80 {
-        out.put_u8((value & 0x7F) as u8 | 0x80);
+        out.extend_from_slice(&[(value & 0x7F) as u8 | 0x80]);
         value >>= 7;
     }
-    out.put_u8(value as u8);
+    out.extend_from_slice(&[value as u8]);
 }
 
 /// Takes a number, called `what` if it is none.
