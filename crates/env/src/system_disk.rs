@@ -20,6 +20,9 @@ use crate::{Disk, DiskFile, DiskLock, Space, descriptors::opened, file_systems};
 const OTHERS: u32 = 0o007;
 /// Rights and the bits beside them.
 const MODE: u32 = 0o7777;
+/// Bytes of one write. Linux caches a file in units as large as the writes that made it, and each later sync looks at all blocks
+/// of a unit of which it writes one.
+const WRITE_BYTES: usize = 128 * 1024;
 
 /// The machine's file system.
 #[derive(Clone, Copy, Debug)]
@@ -31,7 +34,8 @@ impl DiskFile for File {
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.write_all_at(bytes, offset)
+        let mut pieces = bytes.chunks(WRITE_BYTES).zip((0..).step_by(WRITE_BYTES));
+        pieces.try_for_each(|(piece, before)| self.write_all_at(piece, offset + before))
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -263,6 +267,19 @@ mod tests {
         assert_eq!(&back, b"halley");
         let past = file.read_at(&mut back, 5).expect_err("past the end");
         assert_eq!(past.kind(), io::ErrorKind::UnexpectedEof);
+        std::fs::remove_dir_all(directory).expect("cleans up");
+    }
+
+    #[test]
+    fn what_takes_several_writes_is_read_back() {
+        let directory = scratch("pieces");
+        let file = SystemDisk.open(&directory.join("a")).expect("opens");
+        let written: Vec<u8> = (0..251).cycle().take(2 * WRITE_BYTES + 7).collect();
+        file.write_at(&written, 5).expect("writes");
+        let mut read = vec![0; written.len()];
+        file.read_at(&mut read, 5).expect("reads");
+        assert!(read == written);
+        assert_eq!(file.length().expect("a length"), 5 + written.len() as u64);
         std::fs::remove_dir_all(directory).expect("cleans up");
     }
 
