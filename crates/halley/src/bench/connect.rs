@@ -14,7 +14,7 @@ use super::{
     watch,
 };
 use crate::{
-    cli::{self, Output, Transport},
+    cli::{self, Output},
     exit::Failure,
 };
 
@@ -42,7 +42,7 @@ struct Measured {
 /// # Errors
 /// [`Failure`]; `Refused` when a delivery was lost, doubled or out of order.
 pub(super) async fn run(given: cli::BenchConnect, form: Output) -> Result<(), Failure> {
-    if given.missed > 0 && given.transport == Transport::Bayeux {
+    if given.missed > 0 && !given.transport.has_cursors() {
         return Err(Failure::Usage(
             "--missed: clients of Bayeux have no cursor to come back with".into(),
         ));

@@ -239,14 +239,22 @@ impl Transport {
             Self::Ws => "/v1/ws",
             Self::Stream => "/v1/stream",
             Self::Poll => "/v1/poll",
-            Self::Bayeux => "/bayeux#",
+            Self::Bayeux | Self::BayeuxNoAck | Self::BayeuxWs | Self::BayeuxWsNoAck => "/bayeux#",
         }
+    }
+
+    /// Whether its readers can name where they go on.
+    pub(super) fn has_cursors(self) -> bool {
+        matches!(self, Self::Sse | Self::Ws | Self::Stream | Self::Poll)
     }
 
     /// As it is written on the command line.
     pub(super) fn word(self) -> &'static str {
         match self {
             Self::Bayeux => "bayeux",
+            Self::BayeuxNoAck => "bayeux-no-ack",
+            Self::BayeuxWs => "bayeux-ws",
+            Self::BayeuxWsNoAck => "bayeux-ws-no-ack",
             other => other.path().trim_start_matches("/v1/"),
         }
     }
@@ -260,6 +268,9 @@ impl From<Transport> for halley_load::Transport {
             Transport::Stream => Self::Lines,
             Transport::Poll => Self::Poll,
             Transport::Bayeux => Self::Bayeux { confirms: true },
+            Transport::BayeuxNoAck => Self::Bayeux { confirms: false },
+            Transport::BayeuxWs => Self::BayeuxSocket { confirms: true },
+            Transport::BayeuxWsNoAck => Self::BayeuxSocket { confirms: false },
         }
     }
 }

@@ -191,6 +191,9 @@ pub(crate) enum Transport {
     Stream,
     Poll,
     Bayeux,
+    BayeuxNoAck,
+    BayeuxWs,
+    BayeuxWsNoAck,
 }
 
 /// How events are published.

@@ -110,6 +110,28 @@ async fn every_bench_counts_what_it_did_and_leaves_nothing() {
 }
 
 #[tokio::test]
+async fn readers_of_bayeux_confirm_or_not_as_their_transport_says() {
+    let dev = Dev::start(0, &["--no-stocks"]).await;
+    sessions_are_served(&dev.nodes[0]).await;
+    let given = r#"halley_session_changes_total{change="give"}"#;
+    for transport in ["bayeux", "bayeux-ws", "bayeux-no-ack", "bayeux-ws-no-ack"] {
+        let before = sessions::metric(&dev.nodes[0], given).await;
+        let by = format!("--transport={transport}");
+        let measured = bench(&["subscribe", "--readers=5", "--window=1", &by], &dev).await;
+        assert_eq!(measured["transport"], transport);
+        let deliveries = number(&measured, "deliveries");
+        assert!(deliveries > 0 && deliveries == 5 * number(&measured, "publishes"));
+        let noted = sessions::metric(&dev.nodes[0], given).await - before;
+        // The log notes each answer to a client that confirms nothing; of another, where it begins and where it leaves.
+        match transport.ends_with("no-ack") {
+            true => assert!(noted >= deliveries, "{noted} noted: {measured}"),
+            false => assert!(noted <= 20, "{noted} noted: {measured}"),
+        }
+    }
+    assert_eq!(dev.stop().await.code(), Some(0));
+}
+
+#[tokio::test]
 async fn readers_of_a_node_that_goes_lose_nothing_and_ctrl_c_ends_a_bench_with_its_result() {
     // Killed, it says nothing; told to end, it ends its streams in order.
     for signal in [Signal::KILL, Signal::TERM] {
@@ -182,6 +204,11 @@ async fn what_no_bench_can_do_is_told_at_once() {
         (&["subscribe", "--seconds", "9999"], 2, "1..=3600"),
         (
             &["connect", "--missed", "1", "--transport", "bayeux"],
+            2,
+            "cursor",
+        ),
+        (
+            &["connect", "--missed=1", "--transport=bayeux-ws-no-ack"],
             2,
             "cursor",
         ),

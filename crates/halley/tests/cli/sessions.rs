@@ -61,7 +61,7 @@ impl Crowd {
 }
 
 /// The sum of all metrics that begin with `name`.
-async fn metric(node: &Announced, name: &str) -> u64 {
+pub(super) async fn metric(node: &Announced, name: &str) -> u64 {
     let metrics = http::get(node.ops, "/metrics", &[]).await.expect("metrics");
     let text = String::from_utf8_lossy(&metrics.body);
     let values = text.lines().filter(|line| line.starts_with(name));
