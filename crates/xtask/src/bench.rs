@@ -1,9 +1,9 @@
 //! The figures of docs/benchmarks.md: `cargo xtask bench`.
 
-use std::path::Path;
+use std::path::{Path, absolute};
 
 use crate::{
-    clients,
+    clients, program,
     run::{self, cargo},
 };
 
@@ -28,6 +28,9 @@ impl Arguments {
     }
 }
 
+/// Names the `halley` that benchmarks measure.
+const PROGRAM: &str = "HALLEY_BENCH_PROGRAM";
+
 /// (package, program): each prints its own table.
 const BENCHES: &[(&str, &str)] = &[
     ("halley-shard", "apply_and_read"),
@@ -41,7 +44,7 @@ const BENCHES: &[(&str, &str)] = &[
     ("halley", "replicated"),
 ];
 
-/// Runs them one after another, built as what is installed.
+/// Runs them one after another. Those of the whole program measure its quickest build, unless the environment names another.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let wanted = |name: &str| arguments.name.as_ref().is_none_or(|only| only == name);
     if wanted("fanout")
@@ -49,8 +52,13 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     {
         println!("not compared with CometD: {error:#}");
     }
+    let mut halley = std::env::var_os(PROGRAM).map(absolute).transpose()?;
     for (package, bench) in BENCHES.iter().filter(|(_, bench)| wanted(bench)) {
+        if *package == "halley" && halley.is_none() {
+            halley = Some(program::for_this_machine()?);
+        }
         let mut command = cargo(&["bench", "--profile", "image"]);
+        command.envs(halley.iter().map(|halley| (PROGRAM, halley)));
         command.args(["--quiet", "--package", package, "--bench", bench]);
         run::run(command.arg("--").args(&arguments.arguments))?;
     }

@@ -14,7 +14,10 @@ use std::{
 
 use anyhow::{Context as _, ensure};
 
-use crate::run::{of_all, output, root, run, target};
+use crate::{
+    program::{self, Manner},
+    run::{output, root, run, target},
+};
 
 pub(crate) use runtime::stand_in;
 
@@ -22,8 +25,6 @@ pub(crate) use runtime::stand_in;
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Largest size that an image may have, bytes.
 const BYTES_MAX: u64 = 30_000_000;
-/// Cargo's profile for programs of images.
-const PROFILE: &str = "image";
 
 /// An image of one program.
 #[derive(Clone, Copy, Debug)]
@@ -54,6 +55,8 @@ pub(crate) struct Arguments {
     /// Only builds it.
     #[arg(long)]
     build: bool,
+    #[command(flatten)]
+    manner: Manner,
 }
 
 /// Builds the image, and strikes a cluster of its containers; gives what was skipped.
@@ -62,9 +65,9 @@ pub(crate) fn run_all(arguments: &Arguments) -> anyhow::Result<Vec<String>> {
         return compose::strike().map(|()| Vec::new());
     }
     if arguments.build {
-        return archives(&[HALLEY]).map(|_| Vec::new());
+        return archives(&[HALLEY], arguments.manner).map(|_| Vec::new());
     }
-    archives(&[HALLEY, WITNESS])?;
+    archives(&[HALLEY, WITNESS], arguments.manner)?;
     compose::run_apart()
 }
 
@@ -76,19 +79,14 @@ impl Image {
 }
 
 /// Builds the programs, and images of them; gives an archive of each (the form of `docker save`).
-pub(crate) fn archives(images: &[Image]) -> anyhow::Result<Vec<PathBuf>> {
+pub(crate) fn archives(images: &[Image], manner: Manner) -> anyhow::Result<Vec<PathBuf>> {
     let musl = format!("{ARCH}-unknown-linux-musl");
     let installed = output(Command::new("rustup").args(["target", "list", "--installed"]));
     if installed.is_ok_and(|installed| !installed.lines().any(|line| line == musl)) {
         run(Command::new("rustup").args(["target", "add", &musl]))?;
     }
-    let mut cargo = of_all("build");
-    cargo.args(["--profile", PROFILE, "--target", &musl]);
-    for image in images {
-        cargo.args(["--bin", image.program]);
-    }
-    run(&mut cargo).context("a C compiler for musl is needed (Debian: musl-tools)")?;
-    let programs = target().join(musl).join(PROFILE);
+    let names: Vec<&str> = images.iter().map(|image| image.program).collect();
+    let programs = program::build(&musl, &names, manner)?;
     let pack = |image: &Image| pack(*image, &programs.join(image.program));
     images.iter().map(pack).collect()
 }

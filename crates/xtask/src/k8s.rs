@@ -45,6 +45,8 @@ pub(crate) struct Arguments {
     /// Only with this Helm: 3 or 4.
     #[arg(long, value_name = "MAJOR")]
     helm: Option<u8>,
+    #[command(flatten)]
+    manner: crate::program::Manner,
 }
 
 /// Proves the chart with every Helm; gives what was skipped.
@@ -59,7 +61,7 @@ pub(crate) fn run_all(arguments: &Arguments) -> anyhow::Result<Vec<String>> {
         !helms.is_empty(),
         "there is no Helm: nothing would be proven"
     );
-    let images = image::archives(&[HALLEY, image::WITNESS])?;
+    let images = image::archives(&[HALLEY, image::WITNESS], arguments.manner)?;
     if let Some(load) = &arguments.load {
         run(shell(load).args(&images))?;
     }

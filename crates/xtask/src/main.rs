@@ -1,4 +1,4 @@
-//! The project's own chores: `cargo xtask check | fix | test | sim | bugs | chaos | fuzz | chart | image | k8s | npm | bench | long`.
+//! The project's own chores: `cargo xtask check | fix | test | sim | bugs | chaos | fuzz | chart | program | image | k8s | npm | bench | long`.
 //!
 //! Invariant: `check` only reads; `fix` is its writing twin; `.ci/run` calls `test` and `check`, and nothing that a developer
 //! cannot run alone.
@@ -16,12 +16,14 @@ mod chart;
 mod check;
 mod clients;
 mod deployment;
+mod dev;
 mod earlier;
 mod fuzz;
 mod image;
 mod k8s;
 mod long;
 mod npm;
+mod program;
 mod run;
 mod sim;
 mod test;
@@ -67,13 +69,15 @@ enum Chore {
     Fuzz(fuzz::Arguments),
     /// Lints and renders the Helm chart with the current Helms, and holds its README against its values.
     Chart(chart::Arguments),
+    /// Builds the quickest `halley` for this machine, `target/program/halley`: twice, with loads between that guide the compiler.
+    Program,
     /// Builds the image, and strikes a cluster of its containers: the one of `deploy/compose`.
     Image(image::Arguments),
     /// Installs the chart on the Kubernetes of KUBECONFIG, and strikes it.
     K8s(k8s::Arguments),
     /// Makes `halley-client`, the package of the browser client for npm, in `target/npm`.
     Npm,
-    /// Prints the figures of docs/benchmarks.md.
+    /// Prints the figures of docs/benchmarks.md: of the `halley` of `cargo xtask program`, or of the one that HALLEY_BENCH_PROGRAM names.
     Bench(bench::Arguments),
     /// What takes longer than CI allows: full counts of faults, power cuts and membership, 2,000 seeds, fuzzing, containers.
     Long(long::Arguments),
@@ -112,6 +116,7 @@ fn chore() -> anyhow::Result<()> {
         Chore::Chart(arguments) => {
             chart::run_all(&arguments).map(|skipped| test::tell_skipped(&skipped))
         }
+        Chore::Program => program::for_this_machine().map(drop),
         Chore::Image(arguments) => {
             image::run_all(&arguments).map(|skipped| test::tell_skipped(&skipped))
         }

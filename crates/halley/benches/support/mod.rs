@@ -8,7 +8,11 @@
 #[path = "../../tests/support/mod.rs"]
 mod tests;
 
-use std::{ffi::OsStr, fs, path::Path};
+use std::{
+    ffi::{OsStr, OsString},
+    fs,
+    path::Path,
+};
 
 use tests::process;
 
@@ -30,10 +34,15 @@ fn here<T>(future: impl Future<Output = T>) -> T {
     runtime.expect("a runtime").block_on(future)
 }
 
+/// The `halley` that is measured: that of `HALLEY_BENCH_PROGRAM`, or else the one that was built with the benchmark.
+fn measured() -> OsString {
+    std::env::var_os("HALLEY_BENCH_PROGRAM").unwrap_or_else(|| process::PROGRAM.into())
+}
+
 impl Dev {
     /// Starts so many replicas and edges and waits until every node is ready.
     pub(crate) fn start(replicas: u16, edges: u16, more: &[&str]) -> Self {
-        Self::start_with(process::PROGRAM.as_ref(), (replicas, edges), more, &[])
+        Self::start_with(&measured(), (replicas, edges), more, &[])
     }
 
     /// Three replicas with nothing but their own work, anew below `data`.
@@ -41,14 +50,14 @@ impl Dev {
         Self::replicas_of(None, data, shards)
     }
 
-    /// The same by another program than the one that was built with the benchmark.
+    /// The same by another program than the one that is measured.
     pub(crate) fn replicas_of(program: Option<&Path>, data: &Path, shards: u32) -> Self {
         let _ = fs::remove_dir_all(data);
         let data = data.to_str().expect("a path of text");
         let shards = shards.to_string();
         let more = ["--no-stocks", "--data", data];
-        let program = program.map_or(process::PROGRAM.as_ref(), Path::as_os_str);
-        Self::start_with(program, (3, 0), &more, &[("HALLEY_SHARDS", &shards)])
+        let program = program.map_or_else(measured, OsString::from);
+        Self::start_with(&program, (3, 0), &more, &[("HALLEY_SHARDS", &shards)])
     }
 
     /// One replica with what is in `data`.

@@ -3,17 +3,11 @@
 //! As many edges as the limit of open files asks for, each with a port of its own, and `halley bench subscribe`, which counts that
 //! every subscriber gets every event. Invariant: no more subscribers are tried than fit, and what stops the next one is said.
 
-use std::{
-    fs,
-    io::{BufRead as _, BufReader},
-    path::PathBuf,
-    process::{Child, Command, Stdio},
-};
+use std::{fs, path::PathBuf, process::Command};
 
 use anyhow::{Context as _, bail, ensure};
-use serde_json::Value;
 
-use crate::run::{cargo, output, run, target};
+use crate::{dev::Dev, program, run::output};
 
 /// Memory of a subscriber: both ends of its connection in the kernel, its node's and its reader's share.
 const SUBSCRIBER_BYTES: u64 = 12 * 1024;
@@ -25,8 +19,6 @@ const OTHERS_BYTES: u64 = 1 << 30;
 const FILES_PART: (u64, u64) = (4, 5);
 /// Edges that `halley dev` starts beside one replica.
 const EDGES_MAX: u64 = 63;
-/// Ports of nodes begin here, below those that clients are given.
-const BASE_PORT: &str = "12000";
 /// Seconds between two signs of life: with so many streams these are most of what an idle cluster does.
 const KEEPALIVE_SECONDS: &str = "30";
 
@@ -39,7 +31,7 @@ pub(crate) struct Arguments {
     /// How long events are published, each when all subscribers have the last one.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     seconds: u64,
-    /// A halley that is built already, instead of one that is built as it is installed.
+    /// A halley that is built already, instead of the one of `cargo xtask program`.
     #[arg(long)]
     program: Option<PathBuf>,
 }
@@ -104,18 +96,6 @@ impl Room {
     }
 }
 
-/// A `halley dev`, which ends with this.
-struct Dev(Child);
-
-impl Drop for Dev {
-    fn drop(&mut self) {
-        // Not killed: it ends its nodes, and removes what they stored.
-        let process = self.0.id().to_string();
-        let _gone_already = Command::new("kill").args(["-INT", &process]).status();
-        let _gone_already = self.0.wait();
-    }
-}
-
 /// Runs it.
 pub(crate) fn run_all(arguments: &Arguments) -> anyhow::Result<()> {
     let room = Room::look()?;
@@ -126,40 +106,24 @@ pub(crate) fn run_all(arguments: &Arguments) -> anyhow::Result<()> {
     let edges = subscribers.div_ceil(room.each());
     let program = match &arguments.program {
         Some(program) => program.clone(),
-        None => {
-            run(cargo(&["build", "--profile", "image", "--package", "halley"]).arg("--quiet"))?;
-            target().join("image/halley")
-        }
+        None => program::for_this_machine()?,
     };
     println!(
         "== {subscribers} subscribers of one channel at {edges} edges, http.keepalive_seconds={KEEPALIVE_SECONDS}"
     );
     let mut command = Command::new(&program);
-    command.args(["dev", "--output", "json", "--nodes", "1", "--no-stocks"]);
-    command.args(["--edges", &edges.to_string(), "--base-port", BASE_PORT]);
-    command.env("HALLEY_LOG_LEVEL", "error");
     command.env("HALLEY_HTTP_KEEPALIVE_SECONDS", KEEPALIVE_SECONDS);
     command.env(
         "HALLEY_HTTP_CONNECTIONS_MAX",
         (room.each() + 100).to_string(),
     );
-    let mut dev = Dev(command.stdout(Stdio::piped()).spawn()?);
-    let announced = dev.0.stdout.take().context("no pipe")?;
-    let mut line = String::new();
-    BufReader::new(announced).read_line(&mut line)?;
-    let announced: Value = serde_json::from_str(&line).context("halley dev did not start")?;
-    let nodes = announced["nodes"].as_array().context("no nodes")?;
-    let of = |role: &str, member: &str| -> Vec<String> {
-        let nodes = nodes.iter().filter(|node| node["role"] == role);
-        let texts = nodes.filter_map(|node| node[member].as_str());
-        texts.map(String::from).collect()
-    };
+    let dev = Dev::start(command, 1, u16::try_from(edges)?)?;
     let mut bench = Command::new(&program);
     bench.args(["bench", "subscribe", "--window", "1"]);
     bench.args(["--readers", &subscribers.to_string()]);
     bench.args(["--seconds", &arguments.seconds.to_string()]);
-    bench.args(["--server", &of("replica", "grpc").join(",")]);
-    bench.args(["--http", &of("edge", "http").join(",")]);
+    bench.args(["--server", &dev.addresses(&["replica"], "grpc")]);
+    bench.args(["--http", &dev.addresses(&["edge"], "http")]);
     println!("{}", output(&mut bench)?);
     let left = Room::look()?.memory >> 20;
     println!("== everybody got everything; {left} MiB of memory were free afterwards");
