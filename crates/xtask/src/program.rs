@@ -1,4 +1,4 @@
-//! The quickest build of `halley`, which the image holds and the benchmarks measure: `cargo xtask program`.
+//! The quickest build of `halley`, which the benchmarks measure: `cargo xtask program`.
 //!
 //! It is built twice. The first build counts how often each branch is taken under the [`loads`], and by these counts the compiler
 //! lays out the second (profile-guided optimisation).
@@ -25,21 +25,20 @@ const PROFILE: &str = "image";
 const ENCODED_FLAGS: &str = "CARGO_ENCODED_RUSTFLAGS";
 const FLAG_SEPARATOR: &str = "\x1f";
 /// What is said where the compiler cannot be guided.
-const WITHOUT: &str =
-    "no guided build; `cargo build --profile image` and `cargo xtask image --unguided` need none";
+const WITHOUT: &str = "no guided build; `cargo build --profile image` builds without counts";
 
 /// How programs are built.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub(crate) struct Manner {
-    /// Builds once and runs no loads: in less than half the time, and the program is slower.
+    /// Builds as `cargo xtask program` does: twice, with loads between. The program is quicker, and larger.
     #[arg(long)]
-    unguided: bool,
+    guided: bool,
 }
 
 /// Builds it for this machine; gives its path.
 pub(crate) fn for_this_machine() -> anyhow::Result<PathBuf> {
     let system = rustc_says("host-tuple")?;
-    let built = build(&system, &["halley"], Manner::default())?.join("halley");
+    let built = build(&system, &["halley"], Manner { guided: true })?.join("halley");
     let program = target().join("program/halley");
     // A program that runs cannot be written to, but it can be replaced.
     let new = program.with_extension("new");
@@ -51,7 +50,7 @@ pub(crate) fn for_this_machine() -> anyhow::Result<PathBuf> {
 
 /// Builds these programs for `system`, a target of rustc whose programs run here; gives their folder.
 pub(crate) fn build(system: &str, programs: &[&str], manner: Manner) -> anyhow::Result<PathBuf> {
-    if manner.unguided {
+    if !manner.guided {
         return cargo_build(system, programs, &target(), None);
     }
     let profdata = llvm_profdata().context(WITHOUT)?;
