@@ -39,15 +39,27 @@ fn number(name: &str, otherwise: u64) -> u64 {
     std::env::var(name).map_or(otherwise, |text| text.parse().expect("a number"))
 }
 
-fn main() {
+fn main() -> Result<(), String> {
     let root = std::env::var_os("HALLEY_BENCH_DIR").map_or_else(std::env::temp_dir, PathBuf::from);
     let root = root.join(format!("halley-publish-{}", std::process::id()));
     let time = Duration::from_secs(number("HALLEY_BENCH_SECONDS", 4));
-    let others = std::env::args_os().skip(1).map(PathBuf::from);
-    let others = others.filter(|path| path.is_file());
+    // `--bench` is cargo's own.
+    let others = std::env::args_os().skip(1).filter(|it| it != "--bench");
+    let others: Vec<PathBuf> = others.map(PathBuf::from).collect();
+    if let Some(missing) = others.iter().find(|path| !path.is_file()) {
+        let from = env!("CARGO_MANIFEST_DIR");
+        return Err(format!(
+            "{} is no file: an argument is the path of a Halley, absolute or from {from}",
+            missing.display()
+        ));
+    }
     let mut sides: Vec<Side> = [Side::Halley(None)]
         .into_iter()
-        .chain(others.map(|program| Side::Halley(Some(program))))
+        .chain(
+            others
+                .into_iter()
+                .map(|program| Side::Halley(Some(program))),
+        )
         .collect();
     match jetstream::is_installed() {
         true => sides.push(Side::JetStream),
@@ -71,4 +83,5 @@ fn main() {
             sides::median(results)
         );
     }
+    Ok(())
 }

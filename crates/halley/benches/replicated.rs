@@ -60,7 +60,7 @@ impl Bench {
     }
 }
 
-fn main() {
+fn main() -> Result<(), String> {
     let root = std::env::var_os("HALLEY_BENCH_DIR").map_or_else(std::env::temp_dir, PathBuf::from);
     let seconds = std::env::var("HALLEY_BENCH_SECONDS").map_or(4, |text| {
         text.parse().expect("HALLEY_BENCH_SECONDS is a number")
@@ -74,6 +74,11 @@ fn main() {
         .skip(1)
         .filter(|argument| !argument.starts_with('-'))
         .collect();
+    let names: Vec<&str> = TABLES.iter().map(|(name, _)| *name).collect();
+    if let Some(unknown) = asked.iter().find(|asked| !names.contains(&asked.as_str())) {
+        let names = names.join(", ");
+        return Err(format!("no table is called {unknown}; there are {names}"));
+    }
     for (name, table) in TABLES {
         if asked.is_empty() || asked.iter().any(|asked| asked == name) {
             floor::print(&bench.root);
@@ -81,6 +86,7 @@ fn main() {
         }
     }
     let _ = std::fs::remove_dir_all(&bench.root);
+    Ok(())
 }
 
 /// As many as new clusters have by default.

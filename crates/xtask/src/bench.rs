@@ -2,6 +2,9 @@
 
 use std::path::{Path, absolute};
 
+use anyhow::Context as _;
+use clap::builder::PossibleValuesParser;
+
 use crate::{
     clients, program,
     run::{self, cargo},
@@ -11,6 +14,7 @@ use crate::{
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// Only the benchmark of this name.
+    #[arg(value_parser = PossibleValuesParser::new(BENCHES.iter().map(|(_, name)| name)))]
     name: Option<String>,
     /// What that benchmark is given: its tables or rows, and its options.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
@@ -44,7 +48,7 @@ const BENCHES: &[(&str, &str)] = &[
     ("halley", "replicated"),
 ];
 
-/// Runs them one after another. Those of the whole program measure its quickest build, unless the environment names another.
+/// Runs them one after another. Those of the whole program measure its guided build, unless the environment names another.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let wanted = |name: &str| arguments.name.as_ref().is_none_or(|only| only == name);
     if wanted("fanout")
@@ -55,7 +59,8 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let mut halley = std::env::var_os(PROGRAM).map(absolute).transpose()?;
     for (package, bench) in BENCHES.iter().filter(|(_, bench)| wanted(bench)) {
         if *package == "halley" && halley.is_none() {
-            halley = Some(program::for_this_machine()?);
+            let another = || format!("nothing to measure: {PROGRAM} may name a built `halley`");
+            halley = Some(program::for_this_machine().with_context(another)?);
         }
         let mut command = cargo(&["bench", "--profile", "image"]);
         command.envs(halley.iter().map(|halley| (PROGRAM, halley)));

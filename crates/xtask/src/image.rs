@@ -15,7 +15,7 @@ use std::{
 use anyhow::{Context as _, ensure};
 
 use crate::{
-    program::{self, Manner},
+    program,
     run::{output, root, run, target},
 };
 
@@ -55,8 +55,9 @@ pub(crate) struct Arguments {
     /// Only builds it.
     #[arg(long)]
     build: bool,
-    #[command(flatten)]
-    manner: Manner,
+    /// Builds as `cargo xtask program` does: twice, with loads between. The program is quicker, and larger.
+    #[arg(long)]
+    guided: bool,
 }
 
 /// Builds the image, and strikes a cluster of its containers; gives what was skipped.
@@ -65,9 +66,9 @@ pub(crate) fn run_all(arguments: &Arguments) -> anyhow::Result<Vec<String>> {
         return compose::strike().map(|()| Vec::new());
     }
     if arguments.build {
-        return archives(&[HALLEY], arguments.manner).map(|_| Vec::new());
+        return archives(&[HALLEY], arguments.guided).map(|_| Vec::new());
     }
-    archives(&[HALLEY, WITNESS], arguments.manner)?;
+    archives(&[HALLEY, WITNESS], arguments.guided)?;
     compose::run_apart()
 }
 
@@ -79,14 +80,17 @@ impl Image {
 }
 
 /// Builds the programs, and images of them; gives an archive of each (the form of `docker save`).
-pub(crate) fn archives(images: &[Image], manner: Manner) -> anyhow::Result<Vec<PathBuf>> {
+pub(crate) fn archives(images: &[Image], guided: bool) -> anyhow::Result<Vec<PathBuf>> {
     let musl = format!("{ARCH}-unknown-linux-musl");
     let installed = output(Command::new("rustup").args(["target", "list", "--installed"]));
     if installed.is_ok_and(|installed| !installed.lines().any(|line| line == musl)) {
         run(Command::new("rustup").args(["target", "add", &musl]))?;
     }
     let names: Vec<&str> = images.iter().map(|image| image.program).collect();
-    let programs = program::build(&musl, &names, manner)?;
+    let programs = match guided {
+        true => program::guided(&musl, &names)?,
+        false => program::unguided(&musl, &names)?,
+    };
     let pack = |image: &Image| pack(*image, &programs.join(image.program));
     images.iter().map(pack).collect()
 }

@@ -45,8 +45,9 @@ pub(crate) struct Arguments {
     /// Only with this Helm: 3 or 4.
     #[arg(long, value_name = "MAJOR")]
     helm: Option<u8>,
-    #[command(flatten)]
-    manner: crate::program::Manner,
+    /// Builds the image as `cargo xtask image --guided` does.
+    #[arg(long)]
+    guided: bool,
 }
 
 /// Proves the chart with every Helm; gives what was skipped.
@@ -61,7 +62,7 @@ pub(crate) fn run_all(arguments: &Arguments) -> anyhow::Result<Vec<String>> {
         !helms.is_empty(),
         "there is no Helm: nothing would be proven"
     );
-    let images = image::archives(&[HALLEY, image::WITNESS], arguments.manner)?;
+    let images = image::archives(&[HALLEY, image::WITNESS], arguments.guided)?;
     if let Some(load) = &arguments.load {
         run(shell(load).args(&images))?;
     }

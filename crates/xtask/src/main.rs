@@ -69,7 +69,7 @@ enum Chore {
     Fuzz(fuzz::Arguments),
     /// Lints and renders the Helm chart with the current Helms, and holds its README against its values.
     Chart(chart::Arguments),
-    /// Builds the quickest `halley` for this machine, `target/program/halley`: twice, with loads between that guide the compiler.
+    /// Makes the guided build of `halley` for this machine, `target/program/halley`: twice, with loads between that guide the compiler.
     Program,
     /// Builds the image, and strikes a cluster of its containers: the one of `deploy/compose`.
     Image(image::Arguments),

@@ -1,4 +1,4 @@
-//! The quickest build of `halley`, which the benchmarks measure: `cargo xtask program`.
+//! The guided build of `halley`, which the benchmarks measure: `cargo xtask program`.
 //!
 //! It is built twice. The first build counts how often each branch is taken under the [`loads`], and by these counts the compiler
 //! lays out the second (profile-guided optimisation).
@@ -27,18 +27,10 @@ const FLAG_SEPARATOR: &str = "\x1f";
 /// What is said where the compiler cannot be guided.
 const WITHOUT: &str = "no guided build; `cargo build --profile image` builds without counts";
 
-/// How programs are built.
-#[derive(Clone, Copy, Debug, Default, clap::Args)]
-pub(crate) struct Manner {
-    /// Builds as `cargo xtask program` does: twice, with loads between. The program is quicker, and larger.
-    #[arg(long)]
-    guided: bool,
-}
-
 /// Builds it for this machine; gives its path.
 pub(crate) fn for_this_machine() -> anyhow::Result<PathBuf> {
     let system = rustc_says("host-tuple")?;
-    let built = build(&system, &["halley"], Manner { guided: true })?.join("halley");
+    let built = guided(&system, &["halley"])?.join("halley");
     let program = target().join("program/halley");
     // A program that runs cannot be written to, but it can be replaced.
     let new = program.with_extension("new");
@@ -48,18 +40,32 @@ pub(crate) fn for_this_machine() -> anyhow::Result<PathBuf> {
     Ok(program)
 }
 
-/// Builds these programs for `system`, a target of rustc whose programs run here; gives their folder.
-pub(crate) fn build(system: &str, programs: &[&str], manner: Manner) -> anyhow::Result<PathBuf> {
-    if !manner.guided {
-        return cargo_build(system, programs, &target(), None);
-    }
+/// Builds these programs once for `system`, a target of rustc; gives their folder.
+pub(crate) fn unguided(system: &str, programs: &[&str]) -> anyhow::Result<PathBuf> {
+    cargo_build(system, programs, &target(), None)
+}
+
+/// The same by counts. Programs for `system` must run here.
+pub(crate) fn guided(system: &str, programs: &[&str]) -> anyhow::Result<PathBuf> {
     let profdata = llvm_profdata().context(WITHOUT)?;
     let folder = target().join("program");
+    let _alone = lock(&folder)?;
     let counting = cargo_build(system, &["halley"], &folder, Some("-Cprofile-generate"))?;
     let counts =
         counts(&counting.join("halley"), &folder.join(system), &profdata).context(WITHOUT)?;
     let guided = format!("-Cprofile-use={}", counts.display());
     cargo_build(system, programs, &target(), Some(&guided))
+}
+
+/// Waits until no other guided build uses `folder`, and keeps them out until the file is closed: all write the same counts.
+fn lock(folder: &Path) -> anyhow::Result<fs::File> {
+    fs::create_dir_all(folder)?;
+    let lock = fs::File::create(folder.join("lock"))?;
+    if lock.try_lock().is_err() {
+        println!("waiting for another guided build in {}", folder.display());
+        lock.lock()?;
+    }
+    Ok(lock)
 }
 
 /// Builds below `folder`, perhaps with one more flag for rustc; gives the folder of the programs.

@@ -106,7 +106,8 @@ pub(crate) fn run_all(arguments: &Arguments) -> anyhow::Result<()> {
     let edges = subscribers.div_ceil(room.each());
     let program = match &arguments.program {
         Some(program) => program.clone(),
-        None => program::for_this_machine()?,
+        None => program::for_this_machine()
+            .context("nothing to measure: --program may name a built `halley`")?,
     };
     println!(
         "== {subscribers} subscribers of one channel at {edges} edges, http.keepalive_seconds={KEEPALIVE_SECONDS}"
