@@ -146,15 +146,15 @@ fn id_in(message: &[u8]) -> Option<Id> {
     let mut json = serde_json::Deserializer::from_str(text.trim_start_matches('\u{feff}'));
     // Whatever comes behind the number may be anything.
     let _broken = json.deserialize_map(&mut found);
-    match &found.0[..] {
-        [number] => id(Some(number)).ok(),
-        _ => None,
-    }
+    id(found.number.as_ref().filter(|_| found.times == 1)).ok()
 }
 
-/// The numbers called `id` in an object, as far as it can be read.
+/// What is called `id` in an object, as far as it can be read.
 #[derive(Default)]
-struct Found(Vec<serde_json::Number>);
+struct Found {
+    number: Option<serde_json::Number>,
+    times: usize,
+}
 
 impl<'de> Visitor<'de> for &mut Found {
     type Value = ();
@@ -166,7 +166,8 @@ impl<'de> Visitor<'de> for &mut Found {
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
         while let Some(name) = members.next_key::<String>()? {
             if name == "id" {
-                self.0.push(members.next_value()?);
+                self.times += 1;
+                self.number = Some(members.next_value()?);
             } else {
                 members.next_value::<IgnoredAny>()?;
             }

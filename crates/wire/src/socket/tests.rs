@@ -67,6 +67,7 @@ fn what_cannot_be_read_is_refused_under_its_number_if_it_has_one() {
         "\u{feff}{}",
         r#"{"x":{}}"#,
         r#"{"id":5,"id":6,"ping":{}}"#,
+        r#"{"id":5,"id":{},"ping":{}}"#,
         r#"{"ping":{"id":5},"x":{}}"#,
         r#"{"x":,"id":5}"#,
     ] {
