@@ -167,6 +167,11 @@ impl Endpoints {
         unusable.len() == self.lines.len() && unusable.iter().all(wrong)
     }
 
+    /// Whether there is one whose last call had an answer, or that was never called.
+    pub(crate) fn any_answers(&self) -> bool {
+        self.unusable().len() < self.lines.len()
+    }
+
     /// Those whose last call had no answer.
     pub(crate) fn unusable(&self) -> Vec<Unusable> {
         let each = self.names.iter().zip(&*self.lines);

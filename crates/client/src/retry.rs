@@ -28,6 +28,34 @@ pub(crate) struct Shared {
     pub(crate) env: Env,
 }
 
+/// What is known of the endpoints that were tried for something.
+#[derive(Debug, Default)]
+pub(crate) struct Tried {
+    /// Somebody was reached.
+    pub(crate) reached: bool,
+    /// Why the last node that answered sent the caller elsewhere.
+    sent_on: Option<ClientError>,
+}
+
+impl Tried {
+    /// An attempt has gone well.
+    pub(crate) fn note_success(&mut self) {
+        (self.reached, self.sent_on) = (true, None);
+    }
+
+    /// Notes why an attempt has failed; gives what to tell if it was the last. That is not "nobody can be reached" while `any_answers`
+    /// and a node has said why it cannot serve, as does the one that a lost majority leaves.
+    pub(crate) fn note_failure(&mut self, error: &ClientError, any_answers: bool) -> ClientError {
+        let is_unreachable = matches!(error, ClientError::Unreachable { .. });
+        self.reached |= !is_unreachable;
+        if !(is_unreachable && any_answers) {
+            let sends_on = error.is_of_this_endpoint() && !error.is_unreachable();
+            self.sent_on = sends_on.then(|| error.clone());
+        }
+        self.sent_on.as_ref().unwrap_or(error).clone()
+    }
+}
+
 /// What a caller still may do within its deadline.
 #[derive(Debug)]
 pub(crate) struct Attempts<'a> {
@@ -35,8 +63,7 @@ pub(crate) struct Attempts<'a> {
     began: Duration,
     failures: u32,
     harm: Harm,
-    /// Somebody was reached.
-    reached: bool,
+    tried: Tried,
     /// An attempt has ended without an answer, or with the broker's word that it does not know: whatever comes now,
     /// the outcome may be that attempt's. When the first such attempt began.
     unknown: Option<Duration>,
@@ -91,7 +118,7 @@ impl Shared {
             began: self.env.clock.monotonic(),
             failures: 0,
             harm,
-            reached: false,
+            tried: Tried::default(),
             unknown: None,
             newest: Duration::ZERO,
         }
@@ -197,16 +224,17 @@ impl Attempts<'_> {
         if error.is_unknown() {
             self.unknown.get_or_insert(self.newest);
         }
+        let any_answers = self.shared.endpoints.any_answers();
+        let told = self.tried.note_failure(&error, any_answers);
         let forgotten = |since| self.elapsed() >= since + REMEMBERED;
         if !error.is_retryable() || self.unknown.is_some_and(forgotten) {
-            return Err(self.last(error));
+            return Err(self.last(told));
+        }
+        if self.elapsed() >= self.shared.patience(self.tried.reached, self.failures) {
+            return Err(self.last(told));
         }
         // The other endpoints are tried at once.
         let round = self.shared.endpoints.count();
-        self.reached |= !matches!(error, ClientError::Unreachable { .. });
-        if self.elapsed() >= self.shared.patience(self.reached, self.failures) {
-            return Err(self.last(error));
-        }
         let pause = if error.is_of_this_endpoint() && self.failures + 1 < round {
             Duration::ZERO
         } else {
@@ -216,7 +244,7 @@ impl Attempts<'_> {
         };
         self.failures += 1;
         if pause >= self.left() {
-            return Err(self.last(error));
+            return Err(self.last(told));
         }
         self.shared.env.clock.sleep(pause).await;
         self.newest = self.elapsed();
@@ -299,6 +327,35 @@ mod tests {
                 "no_leader"
             );
             assert_eq!(told(harm, [before, unreachable()]).await, "unreachable");
+        }
+    }
+
+    #[test]
+    fn what_a_node_has_said_counts_while_any_answers() {
+        let error = |code| match code {
+            "unreachable" => ClientError::Unreachable {
+                detail: String::new(),
+            },
+            "unknown_outcome" => ClientError::no_answer(""),
+            code => refused(code),
+        };
+        let nobody = "unreachable";
+        for (any_answers, failures, told) in [
+            (true, &["no_leader", nobody, nobody][..], "no_leader"),
+            (true, &[nobody, "draining", nobody], "draining"),
+            (false, &["no_leader", nobody], nobody),
+            (true, &["no_leader", "unknown_outcome", nobody], nobody),
+            (true, &["no_leader", "forbidden"], "forbidden"),
+            // Who says so is asked again.
+            (true, &["overloaded", nobody], nobody),
+        ] {
+            let mut tried = Tried::default();
+            let all = failures.iter().copied().map(error);
+            let all: Vec<_> = all
+                .map(|one| tried.note_failure(&one, any_answers))
+                .collect();
+            let last = all.last().map(ClientError::code);
+            assert_eq!(last, Some(told), "{failures:?}");
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::{
     endpoints::{Route, Stubs},
     listener::Listener,
     proto::v1::{self, subscribe_response::Delivery as Message},
-    retry::Shared,
+    retry::{Shared, Tried},
 };
 
 /// How long opening a stream may take: a node that is behind the cursor waits 10 s before it says so.
@@ -57,8 +57,7 @@ pub struct Subscription {
     heard: Duration,
     /// The broker has named a cursor: from now on it is worth waiting for any endpoint, however long.
     is_opened: bool,
-    /// Somebody was reached.
-    reached: bool,
+    tried: Tried,
     told: Option<Told>,
     told_why: Option<ToldWhy>,
     failures: u32,
@@ -107,7 +106,7 @@ impl Subscription {
             rests_until: Duration::ZERO,
             heard: Duration::ZERO,
             is_opened: false,
-            reached: false,
+            tried: Tried::default(),
             told: None,
             told_why: None,
             failures: 0,
@@ -269,7 +268,7 @@ impl Subscription {
                     messages,
                 });
                 self.is_opened = true;
-                self.reached = true;
+                self.tried.note_success();
                 self.failures = 0;
                 self.failing_since = None;
                 Ok(())
@@ -305,12 +304,13 @@ impl Subscription {
         self.hang_up(&error);
         let now = self.shared.env.clock.monotonic();
         let since = *self.failing_since.get_or_insert(now);
-        self.reached |= !matches!(error, ClientError::Unreachable { .. });
-        let patience = self.shared.patience(self.reached, self.failures);
+        let any_answers = self.shared.endpoints.any_answers();
+        let told = self.tried.note_failure(&error, any_answers);
+        let patience = self.shared.patience(self.tried.reached, self.failures);
         let late = !self.is_opened && now.saturating_sub(since) >= patience;
         if late || !error.is_retryable() {
-            self.ended = Some(error.clone());
-            return Err(error);
+            self.ended = Some(told.clone());
+            return Err(told);
         }
         let pause = self
             .shared

@@ -18,7 +18,7 @@ use crate::{
     error::Harm,
     message,
     proto::v1,
-    retry::{REMEMBERED, Shared},
+    retry::{REMEMBERED, Shared, Tried},
 };
 
 /// How long the end of a stream with nothing unanswered may take; it costs nobody anything to miss it.
@@ -88,8 +88,8 @@ pub(super) struct Sender {
     /// Why there is no link, once the last one was lost or none could be opened.
     obstacle: Option<ClientError>,
     failures: u32,
-    /// Somebody was reached since the stream began.
-    reached: bool,
+    /// Since the stream began.
+    tried: Tried,
 }
 
 /// Rings when a publish is late, which may have its answer by then.
@@ -117,7 +117,7 @@ impl Sender {
             alarm: None,
             obstacle: None,
             failures: 0,
-            reached: false,
+            tried: Tried::default(),
         }
     }
 
@@ -256,7 +256,7 @@ impl Sender {
         });
         match opened {
             Ok(mut link) => {
-                self.reached = true;
+                self.tried.note_success();
                 self.obstacle = None;
                 let now = clock.monotonic();
                 for unanswered in &mut self.unanswered {
@@ -325,8 +325,9 @@ impl Sender {
             self.refuse_first(error);
             return;
         }
-        self.reached |= !matches!(error, ClientError::Unreachable { .. });
-        self.expire(&error);
+        let any_answers = self.shared.endpoints.any_answers();
+        let told = self.tried.note_failure(&error, any_answers);
+        self.expire(&told);
         if self.unanswered.is_empty() {
             return;
         }
@@ -335,7 +336,7 @@ impl Sender {
             .backoff(self.failures)
             .max(error.retry().unwrap_or_default());
         self.failures += 1;
-        self.obstacle = Some(error);
+        self.obstacle = Some(told);
         self.meanwhile(pause, std::future::pending::<()>()).await;
     }
 
@@ -362,7 +363,7 @@ impl Sender {
     /// Answers what is late.
     fn expire(&mut self, why: &ClientError) {
         let now = self.shared.env.clock.monotonic();
-        let deadline = self.shared.patience(self.reached, self.failures);
+        let deadline = self.shared.patience(self.tried.reached, self.failures);
         while self
             .unanswered
             .front()

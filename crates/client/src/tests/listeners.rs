@@ -6,7 +6,10 @@ use tokio::{
 };
 use tonic::transport::Server;
 
-use super::{broker::Broker, *};
+use super::{
+    broker::{Broker, Fate},
+    *,
+};
 use crate::{ClientError, Connection, Mismatch, Publish, Since};
 
 /// A client that gives up on endpoints where nobody was reached, and on others only after an hour.
@@ -48,6 +51,32 @@ async fn nobody_there_is_told_once_every_endpoint_was_tried() {
     published.expect("the last one answers");
     assert_eq!(broker.log(), ["1"]);
     assert_eq!(client.unusable().len(), 2);
+}
+
+#[tokio::test]
+async fn what_the_only_node_left_has_said_is_told_whichever_was_tried_last() {
+    let (_broker, left) = Broker::start(&[Fate::Refused("no_leader"); 10_000]).await;
+    let mut endpoints = [left, nobody().await, nobody().await];
+    for _ in 0..endpoints.len() {
+        endpoints.rotate_left(1);
+        let config = ClientConfig {
+            deadline: Duration::from_secs(2),
+            ..ClientConfig::default()
+        };
+        let names = endpoints.iter().map(SocketAddr::to_string);
+        let client = || Client::with_config(names.clone(), config.clone(), Env::system());
+        let [calls, streams] = [client(), client()].map(|client| client.expect("addresses"));
+        let event = || Publish::json("/a", "1");
+        let stream = streams.publish_stream();
+        let receipt = stream.send(event()).await.expect("is taken");
+        let called = within("a publish", calls.publish(event())).await;
+        for answer in [called, within("a receipt", receipt).await] {
+            let error = answer.expect_err("there is no leader");
+            // The deadline may come in the middle of an attempt.
+            let told = ["no_leader", "unknown_outcome"];
+            assert!(told.contains(&error.code()), "{error}");
+        }
+    }
 }
 
 /// A listener that answers each connection with `words`, and hands out what it was sent.
