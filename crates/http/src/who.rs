@@ -26,14 +26,13 @@ pub(crate) enum Cookies {
 
 /// Reads who asks.
 pub(crate) fn who(front: &Front, parts: &Parts, cookies: Cookies) -> Result<Who, Reject> {
-    let address = parts.extensions.get().copied().unwrap_or_default();
     let fields = parts.headers.get_all(AUTHORIZATION).iter();
     let in_header = bearer(fields.map(HeaderValue::as_bytes));
     let access = front.access();
     if access.is_open() {
         return match (in_header, in_query(parts)) {
             (Ok(None), Ok(None)) => Ok(Who {
-                address,
+                address: parts.extensions.get().copied().unwrap_or_default(),
                 caller: Caller::default(),
             }),
             _ => Err(means_nothing()),
@@ -47,8 +46,19 @@ pub(crate) fn who(front: &Front, parts: &Parts, cookies: Cookies) -> Result<Who,
             .and_then(|name| in_cookie(front, parts, name)),
         (shown, _) => shown,
     };
+    showing(front, parts, cookies, shown.as_deref())
+}
+
+/// Who asks by this `token`, or by none, whatever other one the request has.
+pub(crate) fn showing(
+    front: &Front,
+    parts: &Parts,
+    cookies: Cookies,
+    token: Option<&str>,
+) -> Result<Who, Reject> {
+    let address = parts.extensions.get().copied().unwrap_or_default();
     let own = cookies == Cookies::Count && front.cors().is_own_page(parts);
-    let caller = access.caller(shown.as_deref(), |name| {
+    let caller = front.access().caller(token, |name| {
         // Of another page they say who its visitor is, and not that he asks.
         let tells = own || !name.eq_ignore_ascii_case(COOKIE.as_str());
         tells.then(|| field(parts, name)).flatten()

@@ -5,6 +5,7 @@
 
 mod browsers;
 mod exchange;
+mod sender;
 
 use std::sync::Arc;
 
@@ -26,8 +27,9 @@ use crate::{
     received::Received,
     reject::Reject,
     reply::Reply,
-    who::{self, Cookies},
+    who::Cookies,
 };
+use sender::Sender;
 
 pub(crate) use browsers::{Browsers, browser_of};
 pub(crate) use exchange::{
@@ -73,7 +75,7 @@ pub(crate) async fn bayeux(
                 true => in_pairs(&body, limits)?,
                 false => bayeux::parse(&body, limits)?,
             };
-            let who = who::who(front, parts, Cookies::Count);
+            let who = Sender::read(front, parts, Cookies::Count);
             let exchange = Exchange::new(front, who, Ok(())).of(browsers::browser(parts));
             if matches!(&messages[..], [one] if one.waits()) {
                 return Ok(match exchange.take_up(messages.remove(0)).await? {
@@ -139,7 +141,7 @@ async fn script(
         Reject::new(Code::ParameterInvalid, detail)
     })?;
     let mut messages = in_pairs(query, &front.config().limits)?;
-    let who = who::who(front, parts, Cookies::Ignored);
+    let who = Sender::read(front, parts, Cookies::Ignored);
     let may_call = front.cors().check_script(parts);
     // One that hides where it is may be without an origin: browsers let it show no credentials, as Faye's client does.
     let is_elsewhere = may_call.is_ok() && parts.headers.contains_key(REFERER);
@@ -198,7 +200,7 @@ fn socket(front: &Arc<Front>, parts: &Parts) -> Result<Answer, Reject> {
     let accept = ws::accept(parts)?;
     front.cors().check_page(parts)?;
     admit(front, parts)?;
-    let exchange = Exchange::new(front, who::who(front, parts, Cookies::Count), Ok(()));
+    let exchange = Exchange::new(front, Sender::read(front, parts, Cookies::Count), Ok(()));
     let opened = carrier::Opened::Bayeux(Kept::new(Box::new(exchange.on_socket())));
     Ok(ws::agreed(accept, opened))
 }

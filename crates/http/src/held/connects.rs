@@ -89,7 +89,7 @@ impl Held {
             address: self.client.from.into(),
             caller: Caller::default(),
         };
-        let exchange = Exchange::new(&front, Ok(who), Ok(())).of(next.browser);
+        let exchange = Exchange::new(&front, who.into(), Ok(())).of(next.browser);
         let manner = Arc::clone(&asked.meaning);
         let refused = match exchange.take_up(message).await {
             Ok(Ok(connect)) => {

@@ -114,6 +114,40 @@ async fn a_session_whose_token_is_over_goes_on_by_that_of_its_requests() {
     assert_eq!(told["data"], 1, "{told}");
 }
 
+#[tokio::test]
+async fn a_messages_own_token_counts_where_that_of_the_address_is_over() {
+    let node = guarded(None, &[]).await;
+    let now = SystemClock::new().wall_ms() / 1_000;
+    let over = token_between("anna", (now - 6_000, now - 3_000), &["subscribe /b"]);
+    let (path, fresh) = (
+        format!("/bayeux?token={over}"),
+        token("anna", 600, &["subscribe /a"]),
+    );
+    let post = async |mut message: Value, token: Option<&str>| {
+        if let Some(token) = token {
+            message["ext"] = json!({"authentication": {"token": token}});
+        }
+        let answer = node.post(&path, "", &message.to_string()).await;
+        answer.json()[0].clone()
+    };
+    let handshake = json!({"channel": "/meta/handshake"});
+    let client = post(handshake.clone(), Some(&fresh)).await["clientId"].clone();
+    let subscribe =
+        |to| json!({"channel": "/meta/subscribe", "clientId": client, "subscription": to});
+    let connect = json!({"channel": "/meta/connect", "clientId": client, "advice": {"timeout": 0}});
+    for message in [handshake, subscribe("/a"), connect] {
+        let told = post(message.clone(), Some(&fresh)).await;
+        assert_eq!(told["successful"], true, "{told}");
+        for token in [None, Some(&*over), Some("none")] {
+            let told = post(message.clone(), token).await;
+            let error = told["error"].as_str().expect("it is refused");
+            assert!(error.ends_with(":unauthenticated"), "{told}");
+        }
+    }
+    let told = post(subscribe("/b"), Some(&fresh)).await;
+    assert_eq!(told["error"], "403:/b:forbidden");
+}
+
 /// Faye's client shakes hands again by itself, unless it is told never to: then its page is silent until it is loaded again.
 #[tokio::test]
 async fn a_refused_handshake_is_the_end_for_cometds_client_alone() {

@@ -1,0 +1,61 @@
+//! Who sends the messages of a request, or of a socket.
+//!
+//! Invariant: a token of the request that is not good refuses every message but one that shows a token of its own. A page cannot change
+//! the address that it was configured with: the token there ends while its messages have newer ones.
+
+use halley_auth::Who;
+use halley_wire::{Code, Rejection, bayeux::Message};
+use hyper::http::request::Parts;
+
+use crate::{
+    front::Front,
+    who::{self, Cookies},
+};
+
+/// See the module.
+#[derive(Clone, Debug)]
+pub(crate) struct Sender(Result<Who, Box<Unproven>>);
+
+#[derive(Clone, Debug)]
+struct Unproven {
+    /// What is wrong with the token that was shown.
+    rejection: Rejection,
+    /// Who asks without it, where another token may take its place.
+    otherwise: Option<Who>,
+}
+
+impl From<Who> for Sender {
+    fn from(who: Who) -> Self {
+        Self(Ok(who))
+    }
+}
+
+impl Sender {
+    /// That of a request.
+    pub(super) fn read(front: &Front, parts: &Parts, cookies: Cookies) -> Self {
+        Self(who::who(front, parts, cookies).map_err(|reject| {
+            let rejection = reject.rejection;
+            let otherwise = match rejection.code {
+                Code::Unauthenticated => who::showing(front, parts, cookies, None).ok(),
+                _ => None,
+            };
+            Box::new(Unproven {
+                rejection,
+                otherwise,
+            })
+        }))
+    }
+
+    /// Who asks by the request alone, if nothing is wrong with that.
+    pub(super) fn proven(&self) -> Option<&Who> {
+        self.0.as_ref().ok()
+    }
+
+    /// Who sends `message`, before its own token is looked at.
+    pub(super) fn of(&self, message: &Message) -> Result<Who, Rejection> {
+        self.0.clone().or_else(|unproven| {
+            let otherwise = unproven.otherwise.filter(|_| message.token.is_some());
+            otherwise.ok_or(unproven.rejection)
+        })
+    }
+}
