@@ -167,7 +167,7 @@ pub(crate) const TABLE: &[Setting] = settings! {
     "quota.subscriptions" "HALLEY_QUOTA_SUBSCRIPTIONS" "quota-subscriptions" Integer "0" "COUNT"
         "Subscriptions that one client may have at a time, waiting long polls included"
     "quota.publishes_per_second" "HALLEY_QUOTA_PUBLISHES_PER_SECOND" "quota-publishes-per-second" Integer "0" "COUNT"
-        "Events a second that one client may publish. Bursts of twice as many are allowed, and always one full batch"
+        "Events a second that one client may publish. Bursts of twice as many are allowed, and of at least as many as a full batch has"
     "quota.bytes_per_second" "HALLEY_QUOTA_BYTES_PER_SECOND" "quota-bytes-per-second" Integer "0" "BYTES"
         "Payload bytes a second that one client may publish, with the same bursts"
     "quota.channels_per_minute" "HALLEY_QUOTA_CHANNELS_PER_MINUTE" "quota-channels-per-minute" Integer "0" "COUNT"
