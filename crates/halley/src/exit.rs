@@ -91,6 +91,12 @@ pub(crate) fn at_once() -> ! {
     std::process::exit(0)
 }
 
+/// The same of a command that owes its result: with the code that shells give to what Ctrl-C has ended.
+pub(crate) fn interrupted() -> ! {
+    lines::finish();
+    std::process::exit(130)
+}
+
 /// From now on panics are told like everything else that goes to standard error: Rust's own way waits for the reader.
 pub(crate) fn tell_panics() {
     std::panic::set_hook(Box::new(tell_panic));

@@ -49,6 +49,11 @@ impl Order {
         self.next.resize(self.next.len() + places, 0);
     }
 
+    /// Whether `number` has come at `place`.
+    pub(crate) fn has(&self, place: usize, number: u32) -> bool {
+        number < self.next[place] && !self.missing.contains(&(place, number))
+    }
+
     /// `number` has come at `place`; whether it is its first time.
     pub(crate) fn note(&mut self, place: usize, number: u32) -> bool {
         let next = self.next[place];

@@ -220,13 +220,13 @@ pub fn closed(
     })
 }
 
-/// For `time`: `per_second` messages a second from all lanes together, each due at its own moment, however long others take.
+/// For `time`, and at least once: `per_second` messages a second from all lanes together, each due at its own moment, however long others take.
 /// By HTTP a message waits for the one before it on its lane, and its time counts on: give as many lanes as may be busy at once.
 ///
 /// # Errors
 /// The first one of a publish.
 pub fn open(lanes: &mut [Lane], per_second: f64, time: Duration) -> io::Result<Published> {
-    let count = (time.as_secs_f64() * per_second).round() as usize;
+    let count = (time.as_secs_f64() * per_second).round().max(1.0) as usize;
     let step = lanes.len();
     together(lanes, |start, first, publisher| {
         for message in (first..count).step_by(step) {

@@ -53,6 +53,14 @@ pub enum Transport {
     },
 }
 
+/// A message that has come.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Found<'a> {
+    pub(crate) message: &'a [u8],
+    /// Its server says that it may have come before, as it does to clients of Bayeux that confirm nothing.
+    pub(crate) may_be_repeated: bool,
+}
+
 /// One reader's connection.
 #[derive(Debug)]
 pub(crate) enum Stream {
@@ -89,6 +97,32 @@ impl Stream {
         }
     }
 
+    /// Has a reader that [can](Self::can_come_back) go on by a new connection, behind `cursor` if it has no session; what it says there
+    /// first.
+    pub(crate) fn come_back(
+        &mut self,
+        transport: Transport,
+        host: &str,
+        path: &str,
+        cursor: &str,
+    ) -> Vec<u8> {
+        if let Self::Bayeux(session) = self {
+            return session.come_back(host, path);
+        }
+        let path = path.split('?').next().unwrap_or_default();
+        let (stream, asks) = Self::open(transport, host, &format!("{path}?since={cursor}"));
+        *self = stream;
+        asks
+    }
+
+    /// Whether it would miss nothing by another connection.
+    pub(crate) fn can_come_back(&self) -> bool {
+        match self {
+            Self::Bayeux(session) => session.is_subscribed(),
+            _ => !self.cursor().is_empty(),
+        }
+    }
+
     /// Takes the next bytes, gives every message that they complete to `found`, and appends to `say` what the reader answers.
     ///
     /// # Errors
@@ -96,14 +130,20 @@ impl Stream {
     pub(crate) fn feed(
         &mut self,
         bytes: &[u8],
-        found: &mut impl FnMut(&[u8]),
+        found: &mut impl FnMut(Found<'_>),
         say: &mut Vec<u8>,
     ) -> Result<(), String> {
+        let unmarked = &mut |message: &[u8]| {
+            found(Found {
+                message,
+                may_be_repeated: false,
+            });
+        };
         match self {
-            Self::Sse(stream) => stream.feed(bytes, found),
-            Self::Lines(stream) => stream.feed(bytes, found),
-            Self::Ws(stream) => stream.feed(bytes, found, say),
-            Self::Poll(stream) => stream.feed(bytes, found, say),
+            Self::Sse(stream) => stream.feed(bytes, unmarked),
+            Self::Lines(stream) => stream.feed(bytes, unmarked),
+            Self::Ws(stream) => stream.feed(bytes, unmarked, say),
+            Self::Poll(stream) => stream.feed(bytes, unmarked, say),
             Self::Bayeux(stream) => stream.feed(bytes, found, say),
         }
     }

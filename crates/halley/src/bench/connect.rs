@@ -5,6 +5,7 @@ use std::{io, sync::Arc, time::Duration};
 use halley_client::Publish;
 use halley_load::{Lane, Moment, Progress, Report, closed};
 use serde::Serialize;
+use tokio::runtime::Handle;
 
 use super::{
     crowd::{self, Pace, Plan, own},
@@ -17,6 +18,9 @@ use crate::{
     cli::{self, Output},
     exit::Failure,
 };
+
+/// The offset of the first event that readers have missed: their cursor names the one before it.
+const FIRST_MISSED: u64 = 2;
 
 /// What is measured, as `--output json` prints it.
 #[derive(Debug, Serialize)]
@@ -63,7 +67,9 @@ pub(super) async fn run(given: cli::BenchConnect, form: Output) -> Result<(), Fa
     let progress = Arc::new(Progress::default());
     let (there, watched, asked) = (place.clone(), Arc::clone(&progress), plan.clone());
     let measured = watch::run(&progress, move || {
-        let storm = storm(&given, &asked, since.as_deref(), &there, &watched, form);
+        let lanes = miss(given.missed, &asked, &there)?;
+        let missed = (since.as_deref(), &lanes[..]);
+        let storm = storm(&given, &asked, missed, &there, &watched, form);
         storm.map_err(|error| outcome::failed(&error))
     });
     let measured = measured.await;
@@ -89,27 +95,41 @@ async fn first(place: &Place, channel: &str) -> Result<String, Failure> {
     Ok(published.cursor)
 }
 
+/// Publishes what readers are to have missed; gives who has done that.
+fn miss(missed: u32, plan: &Plan, place: &Place) -> Result<[Lane; 1], Failure> {
+    let channels = own(0, 1, &plan.channels);
+    let lane = Lane::by_grpc(place.client.clone(), channels, plan.bytes as usize);
+    let mut lanes = [lane];
+    if missed == 0 {
+        return Ok(lanes);
+    }
+    let published = closed(&mut lanes, missed, Duration::ZERO, |_| Ok(()));
+    published.map_err(|error| outcome::failed(&error))?;
+    // A token may have no right to ask.
+    match Handle::current().block_on(place.client.channel(&plan.channels[0])) {
+        Ok(kept) if kept.first_offset > FIRST_MISSED => Err(Failure::Usage(format!(
+            "--missed {missed}: a channel of this cluster keeps {} events of {} bytes",
+            kept.events, plan.bytes
+        ))),
+        _ => Ok(lanes),
+    }
+}
+
 fn storm(
     given: &cli::BenchConnect,
     plan: &Plan,
-    since: Option<&str>,
+    (since, lanes): (Option<&str>, &[Lane]),
     place: &Place,
     progress: &Arc<Progress>,
     form: Output,
 ) -> io::Result<Measured> {
-    let channels = own(0, 1, &plan.channels);
-    let lane = Lane::by_grpc(place.client.clone(), channels, plan.bytes as usize);
-    let mut lanes = [lane];
-    if given.missed > 0 {
-        closed(&mut lanes, given.missed, Duration::ZERO, |_| Ok(()))?;
-    }
     let nodes = Nodes::watch(&place.http);
     let mut line = watch::Line::new(form);
     let begin = Moment::now();
     let (readers, mut report) = crowd::gather(plan, since, place, progress, &mut line)?;
     let (lost, last) = match report.openings.count() < plan.readers.into() {
         true => (0, Moment::now()),
-        false => crowd::complete(&readers, readers.expected(&lanes), &mut report)?,
+        false => crowd::complete(&readers, readers.expected(lanes), &mut report)?,
     };
     Ok(Measured::of(
         given,

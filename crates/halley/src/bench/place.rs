@@ -100,7 +100,7 @@ impl Place {
         )
     }
 
-    /// Deletes the events of `channels`. Where that is not allowed they go as others do, by retention.
+    /// Deletes the events of `channels`. Where that is not allowed, or the cluster does not answer, they go as others do, by retention.
     pub(super) async fn clear(&self, channels: Vec<String>) {
         let mut deleting = JoinSet::new();
         for channel in channels {
@@ -110,7 +110,10 @@ impl Place {
                 break;
             }
             let client = self.client.clone();
-            deleting.spawn(async move { client.delete_channel(&channel).await.is_ok() });
+            deleting.spawn(async move {
+                let deleted = timeout(PATIENCE, client.delete_channel(&channel)).await;
+                matches!(deleted, Ok(Ok(_)))
+            });
         }
         let _those_under_way = deleting.join_all().await;
     }

@@ -56,7 +56,11 @@ pub(super) async fn run(given: cli::BenchPublish, form: Output) -> Result<(), Fa
         let begin = Moment::now();
         let published = publish(&given, lanes, &watched, &mut watch::Line::new(form));
         let published = published.map_err(|error| outcome::failed(&error))?;
-        let time = begin.elapsed();
+        let mut time = begin.elapsed();
+        // The last event of a rate is due before its time is over.
+        if given.rate.is_some() && !watched.is_over() {
+            time = time.max(Duration::from_secs(given.load.seconds.into()));
+        }
         Ok(Measured::of(&given, &published, time, nodes.cost()))
     });
     let measured = measured.await;

@@ -1,6 +1,6 @@
 //! A bench while it runs: what its user is told meanwhile, and how Ctrl-C ends it.
 //!
-//! Invariant: the first signal ends it with what was measured so far, the second one at once.
+//! Invariant: the first signal ends it with what was measured so far, the second one at once and without a result.
 
 use std::{
     io::{self, IsTerminal as _, Write as _},
@@ -32,14 +32,15 @@ pub(super) async fn run<T: Send + 'static>(
     let mut signals = signals
         .map_err(|error| Failure::Internal(format!("signals cannot be received: {error}")))?;
     let mut running = tokio::task::spawn_blocking(load);
+    let mut was_told = false;
     loop {
         tokio::select! {
             ended = &mut running => {
                 return ended.unwrap_or_else(|error| Err(Failure::Internal(error.to_string())));
             }
             _signal = signals.end() => {
-                if progress.is_over() {
-                    exit::at_once();
+                if std::mem::replace(&mut was_told, true) {
+                    exit::interrupted();
                 }
                 progress.end();
             }

@@ -107,7 +107,7 @@ Examples:
   halley bench connect --readers 5000 --missed 20
 
 With --missed each reader comes with a cursor, as after a failure, and must get what was published since. It ends when \
-every reader has everything, or after --seconds.";
+every reader has everything, or when nothing has come for ten seconds; --seconds does not count.";
 
 #[derive(Debug, Args)]
 #[command(after_help = CONNECT_EXAMPLES)]
@@ -206,6 +206,9 @@ pub(crate) enum By {
 /// A channel whose name stands in paths as it is.
 fn below(text: &str) -> Result<String, String> {
     let name = text.trim_end_matches('/');
+    if name.is_empty() {
+        return Err("a channel is needed, such as /bench".into());
+    }
     ChannelName::parse(name).map_err(|error| error.to_string())?;
     match name
         .chars()
@@ -233,7 +236,7 @@ mod tests {
     fn channels_of_a_bench_stand_in_paths() {
         assert_eq!(below("/bench/"), Ok("/bench".into()));
         assert_eq!(below("/teams/a-1"), Ok("/teams/a-1".into()));
-        for text in ["bench", "", "/a b", "/a?b", "/a//b", "/$sys"] {
+        for text in ["bench", "", "/", "/a b", "/a?b", "/a//b", "/$sys"] {
             assert!(below(text).is_err(), "{text}");
         }
     }

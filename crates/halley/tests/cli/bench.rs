@@ -110,12 +110,14 @@ async fn every_bench_counts_what_it_did_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn readers_of_bayeux_confirm_or_not_as_their_transport_says() {
+async fn readers_of_bayeux_ask_and_confirm_as_their_transport_says() {
     let dev = Dev::start(0, &["--no-stocks"]).await;
     sessions_are_served(&dev.nodes[0]).await;
     let given = r#"halley_session_changes_total{change="give"}"#;
+    let polled = r#"halley_http_requests_total{route="bayeux",status="200"}"#;
     for transport in ["bayeux", "bayeux-ws", "bayeux-no-ack", "bayeux-ws-no-ack"] {
         let before = sessions::metric(&dev.nodes[0], given).await;
+        let polls_before = sessions::metric(&dev.nodes[0], polled).await;
         let by = format!("--transport={transport}");
         let measured = bench(&["subscribe", "--readers=5", "--window=1", &by], &dev).await;
         assert_eq!(measured["transport"], transport);
@@ -127,6 +129,11 @@ async fn readers_of_bayeux_confirm_or_not_as_their_transport_says() {
             true => assert!(noted >= deliveries, "{noted} noted: {measured}"),
             false => assert!(noted <= 20, "{noted} noted: {measured}"),
         }
+        let polls = sessions::metric(&dev.nodes[0], polled).await - polls_before;
+        match transport.contains("-ws") {
+            true => assert_eq!(polls, 0, "{measured}"),
+            false => assert!(polls >= deliveries, "{polls} polls: {measured}"),
+        }
     }
     assert_eq!(dev.stop().await.code(), Some(0));
 }
@@ -135,15 +142,29 @@ async fn readers_of_bayeux_confirm_or_not_as_their_transport_says() {
 async fn readers_of_a_node_that_goes_lose_nothing_and_ctrl_c_ends_a_bench_with_its_result() {
     // Killed, it says nothing; told to end, it ends its streams in order.
     for signal in [Signal::KILL, Signal::TERM] {
-        outlive(signal).await;
+        outlive(signal, "sse").await;
     }
 }
 
-async fn outlive(signal: Signal) {
+#[tokio::test]
+async fn readers_of_bayeux_go_on_with_their_sessions_at_another_node() {
+    tokio::join!(
+        outlive(Signal::KILL, "bayeux"),
+        outlive(Signal::KILL, "bayeux-ws-no-ack")
+    );
+    tokio::join!(
+        outlive(Signal::TERM, "bayeux-ws"),
+        outlive(Signal::TERM, "bayeux-no-ack")
+    );
+}
+
+async fn outlive(signal: Signal, transport: &str) {
     let dev = Dev::start(1, &["--no-stocks", "--restart-after-ms", "600000"]).await;
     let [replica, edge] = &dev.nodes[..] else {
         panic!("{:?}", dev.nodes);
     };
+    sessions_are_served(replica).await;
+    sessions_are_served(edge).await;
     let (grpc, http) = (
         replica.grpc.to_string(),
         format!("{},{}", replica.http, edge.http),
@@ -156,7 +177,7 @@ async fn outlive(signal: Signal) {
         "--rate=100",
         "--seconds=60",
     ]);
-    command.args(["--server", &grpc, "--http", &http]);
+    command.args(["--transport", transport, "--server", &grpc, "--http", &http]);
     command.stdout(std::fs::File::create(result.path()).expect("creates"));
     let mut bench = Process::start(command);
     until("publishes", async || {
@@ -183,10 +204,62 @@ async fn outlive(signal: Signal) {
             .unwrap_or_else(|| panic!("{row} is missing in:\n{text}"))
             .to_owned()
     };
-    assert_eq!(
-        (&*said("lost"), &*said("doubled"), &*said("came back")),
-        ("0", "0", "5")
+    assert_eq!((&*said("lost"), &*said("doubled")), ("0", "0"));
+    let returns: u64 = said("came back").parse().expect("a count");
+    // A node that is told to end still answers requests of Bayeux, each by a connection of its own.
+    let again = signal == Signal::TERM && transport != "sse";
+    assert!(returns == 5 || again && returns > 5, "{text}");
+    assert_eq!(dev.stop().await.code(), Some(0));
+}
+
+#[tokio::test]
+async fn a_low_rate_publishes_something_and_is_counted_over_all_its_time() {
+    let dev = Dev::start(0, &["--no-stocks"]).await;
+    let (slow, slowest) = tokio::join!(
+        bench(&["publish", "--rate=2"], &dev),
+        bench(&["subscribe", "--readers=1", "--rate=0.1"], &dev),
     );
+    assert_eq!(number(&slow, "publishes"), 2);
+    let per_second = slow["publishes_per_second"].as_f64().expect("a rate");
+    assert!(per_second <= 2.0, "{slow}");
+    assert_eq!(number(&slowest, "deliveries"), 1);
+    assert_eq!(dev.stop().await.code(), Some(0));
+}
+
+#[tokio::test]
+async fn more_missed_events_than_a_channel_keeps_are_no_loss() {
+    let dev = Dev::start(0, &["--no-stocks"]).await;
+    let grpc = dev.nodes[0].grpc.to_string();
+    let asked = ["--readers=3", "--missed=20", "--bytes=65536"];
+    let output = run(&[&["bench", "connect", "--server", &grpc], &asked[..]].concat()).await;
+    let said = "--missed 20: a channel of this cluster keeps 15 events of 65536 bytes";
+    assert!(stderr(&output).contains(said), "{}", stderr(&output));
+    assert_eq!(output.status.code(), Some(2));
+    assert_eq!(dev.stop().await.code(), Some(0));
+}
+
+#[tokio::test]
+async fn a_bench_that_is_ended_without_its_result_does_not_succeed() {
+    let dev = Dev::start(0, &["--no-stocks"]).await;
+    let grpc = dev.nodes[0].grpc.to_string();
+    let command = halley(&["bench", "publish", "--seconds=60", "--server", &grpc]);
+    let mut bench = Process::start(command);
+    until("publishes", async || {
+        bench.said().contains("published").then_some(())
+    })
+    .await;
+    send(dev.nodes[0].pid, Signal::STOP);
+    // Signals that come together count as one.
+    let ended = until("its end", async || {
+        let ended = bench.ended();
+        if ended.is_none() {
+            bench.signal(Signal::INT);
+        }
+        ended
+    })
+    .await;
+    send(dev.nodes[0].pid, Signal::CONT);
+    assert_eq!(ended.code(), Some(130));
     assert_eq!(dev.stop().await.code(), Some(0));
 }
 

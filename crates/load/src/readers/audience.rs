@@ -103,6 +103,13 @@ impl Tally {
         }
     }
 
+    /// Whether the reader on `seat` has had this message.
+    pub(super) fn has(&self, seat: u32, mark: &Mark) -> bool {
+        let lane = mark.lane as usize;
+        let place = seat as usize * self.lanes + lane;
+        lane < self.lanes && self.order.has(place, mark.number)
+    }
+
     /// Notes a message of the reader on `seat`. Gives the number of messages of its lane that every reader has, if this one
     /// changed it.
     ///

@@ -21,7 +21,12 @@ use super::{
     returning::Returning,
 };
 use crate::{
-    Moment, access::Entry, mark::Mark, moment::nanoseconds, socket::Socket, stream::Stream,
+    Moment,
+    access::Entry,
+    mark::Mark,
+    moment::nanoseconds,
+    socket::Socket,
+    stream::{Found, Stream},
 };
 
 /// Streams that are asked for at a time and not open yet: no more than a small queue of a listener holds.
@@ -118,9 +123,11 @@ impl Crowd {
             let reader = *number;
             *number += 1;
             let index = self.seats.len();
-            let server = self.audiences[audience].0.server;
+            let (own, _) = &self.audiences[audience];
             let began = Moment::now();
-            let (socket, stream) = self.open(index, audience, server, "")?;
+            let host = self.entry.host(own.server);
+            let (stream, asks) = Stream::open(own.transport, &host, &own.path);
+            let socket = self.open(index, own.server, &asks)?;
             self.opening += usize::from(!stream.is_open());
             self.seats.push(Seat {
                 socket,
@@ -133,25 +140,9 @@ impl Crowd {
         Ok(())
     }
 
-    /// Opens a stream of an audience for the seat `index`, behind `cursor` if that is not empty.
-    fn open(
-        &self,
-        index: usize,
-        audience: usize,
-        server: SocketAddr,
-        cursor: &str,
-    ) -> io::Result<(Socket, Stream)> {
-        let (audience, _) = &self.audiences[audience];
-        let host = self.entry.host(server);
-        let (stream, asks) = match cursor {
-            "" => Stream::open(audience.transport, &host, &audience.path),
-            cursor => {
-                let path = audience.path.split('?').next().unwrap_or_default();
-                let path = format!("{path}?since={cursor}");
-                Stream::open(audience.transport, &host, &path)
-            }
-        };
-        let socket = Socket::open(server, &self.entry, &asks)?;
+    /// Opens a connection for the seat `index`, on which it `asks` this first.
+    fn open(&self, index: usize, server: SocketAddr, asks: &[u8]) -> io::Result<Socket> {
+        let socket = Socket::open(server, &self.entry, asks)?;
         socket.tcp().set_nonblocking(true)?;
         // Ends without the minute in which a port cannot be used again.
         rustix::net::sockopt::set_socket_linger(socket.tcp(), Some(Duration::ZERO))?;
@@ -162,7 +153,7 @@ impl Crowd {
             EventData::new_u64(index as u64),
             flags,
         )?;
-        Ok((socket, stream))
+        Ok(socket)
     }
 
     /// Has the processor fetch the readers of these streams, all at once: one by one, each would be waited for.
@@ -186,10 +177,10 @@ impl Crowd {
         let was_open = self.seats[index].stream.is_open();
         let heard = self.read(index, ends, say);
         let Seat { stream, began, .. } = &self.seats[index];
-        let has_cursor = !stream.cursor().is_empty();
+        let can_come_back = stream.can_come_back();
         let mut returning = self.returning.as_mut();
         let was_away = returning.as_ref().is_some_and(|all| all.is_away(index));
-        if was_away && has_cursor && stream.is_open() {
+        if was_away && can_come_back && stream.is_open() {
             self.report.returns += 1;
             let away = returning.as_mut().and_then(|all| all.back(index));
             if let Some(away) = away {
@@ -201,8 +192,8 @@ impl Crowd {
         }
         match (heard, returning) {
             (Ok(()), _) => Ok(()),
-            // Who was never let in is told why, and who has no cursor would miss something.
-            (Err(why), Some(returning)) if was_away || has_cursor => {
+            // Who was never let in is told why, and who has neither cursor nor session would miss something.
+            (Err(why), Some(returning)) if was_away || can_come_back => {
                 returning.lost(index, stream.cursor(), &why)
             }
             (Err(why), _) => Err(why),
@@ -219,11 +210,11 @@ impl Crowd {
             // First where it was, which may have ended the stream for its age alone, then wherever the others are.
             let server = (audience + attempt.number) % self.audiences.len();
             let server = self.audiences[server].0.server;
-            match self.open(attempt.seat, audience, server, &attempt.cursor) {
-                Ok((socket, stream)) => {
-                    let seat = &mut self.seats[attempt.seat];
-                    (seat.socket, seat.stream) = (socket, stream);
-                }
+            let (host, (own, _)) = (self.entry.host(server), &self.audiences[audience]);
+            let stream = &mut self.seats[attempt.seat].stream;
+            let asks = stream.come_back(own.transport, &host, &own.path, &attempt.cursor);
+            match self.open(attempt.seat, server, &asks) {
+                Ok(socket) => self.seats[attempt.seat].socket = socket,
                 Err(error) => {
                     let returning = self.returning.as_mut();
                     returning
@@ -251,8 +242,9 @@ impl Crowd {
             self.report.bytes += count as u64;
             let (_, tally) = &mut self.audiences[seat.audience as usize];
             let mut wrong = None;
-            let mut found = |message: &[u8]| {
-                let Some(mark) = Mark::find(message) else {
+            let mut found = |found: Found<'_>| {
+                let counts = |mark: &Mark| !(found.may_be_repeated && tally.has(seat.number, mark));
+                let Some(mark) = Mark::find(found.message).filter(counts) else {
                     return;
                 };
                 self.report.deliveries += 1;

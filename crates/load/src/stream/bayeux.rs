@@ -1,12 +1,14 @@
 //! Sessions of Bayeux as CometD's clients have them, by long polls on one kept connection or by WebSocket.
 //!
-//! Invariant: there is always one request under way, and what an answer brought is confirmed by the next one.
+//! Invariant: there is always one request under way, and what an answer brought is confirmed by the next one. A session outlives its
+//! connection.
 
 mod answer;
 
 use std::hint::black_box;
 
 use super::{
+    Found,
     body::{Body, Part},
     frames::Frames,
 };
@@ -31,7 +33,11 @@ enum Way {
         /// As far as it has come.
         answer: Vec<u8>,
     },
-    Socket(Box<Frames>),
+    Socket {
+        frames: Box<Frames>,
+        /// What is said once the server has agreed.
+        first: Option<String>,
+    },
 }
 
 /// What it says, by whichever way.
@@ -45,6 +51,8 @@ struct Session {
     /// What the last answer is confirmed by.
     ack: u64,
     sent: u64,
+    is_subscribed: bool,
+    /// It is subscribed, and has had an answer by this connection.
     is_open: bool,
 }
 
@@ -52,30 +60,35 @@ impl Bayeux {
     /// One that reads the channel behind `#` in `path` by long polls, and its first request.
     pub(super) fn open(host: &str, path: &str, confirms: bool) -> (Self, Vec<u8>) {
         let (mut session, path) = Session::new(path, confirms, "long-polling");
-        let head = format!(
-            "POST {path} HTTP/1.1\r\nHost: {host}\r\nContent-Type: application/json\r\nContent-Length: "
-        );
-        let mut asks = Vec::new();
-        post(&head, &session.handshake(), &mut asks);
-        let way = Way::Polls {
-            head,
-            body: Body::default(),
-            answer: Vec::new(),
-        };
+        let (way, asks) = Way::polls(host, path, &session.handshake());
         (Self { session, way }, asks)
     }
 
     /// The same by WebSocket.
     pub(super) fn open_socket(host: &str, path: &str, confirms: bool) -> (Self, Vec<u8>) {
-        let (session, path) = Session::new(path, confirms, "websocket");
-        let way = Way::Socket(Box::new(Frames::new()));
-        (Self { session, way }, Frames::request(host, path))
+        let (mut session, path) = Session::new(path, confirms, "websocket");
+        let (way, asks) = Way::socket(host, path, session.handshake());
+        (Self { session, way }, asks)
+    }
+
+    /// Has its session go on by a new connection; what it says there first. As CometD's clients do after a failure, it asks for events
+    /// without waiting: by that a server knows that its last answer may not have come.
+    pub(super) fn come_back(&mut self, host: &str, path: &str) -> Vec<u8> {
+        let (path, _) = split(path);
+        self.session.is_open = false;
+        let connect = self.session.connect(true);
+        let (way, asks) = match self.way {
+            Way::Polls { .. } => Way::polls(host, path, &connect),
+            Way::Socket { .. } => Way::socket(host, path, connect),
+        };
+        self.way = way;
+        asks
     }
 
     pub(super) fn feed(
         &mut self,
         bytes: &[u8],
-        found: &mut impl FnMut(&[u8]),
+        found: &mut impl FnMut(Found<'_>),
         say: &mut Vec<u8>,
     ) -> Result<(), String> {
         let session = &mut self.session;
@@ -92,15 +105,13 @@ impl Bayeux {
                 }
                 Ok(())
             }),
-            Way::Socket(frames) => {
+            Way::Socket { frames, first } => {
                 let mut next = Vec::new();
                 frames.feed(bytes, say, &mut |answer| {
                     next.push(session.answered(answer.as_bytes(), found)?);
                     Ok(())
                 })?;
-                if session.sent == 0 && frames.is_agreed() {
-                    next.push(session.handshake());
-                }
+                next.extend(first.take_if(|_| frames.is_agreed()));
                 next.into_iter().try_for_each(|next| frames.say(next, say))
             }
         }
@@ -110,7 +121,7 @@ impl Bayeux {
     pub(super) fn fetch(&self) {
         let head = match &self.way {
             Way::Polls { head, .. } => head.as_bytes(),
-            Way::Socket(_) => &[],
+            Way::Socket { .. } => &[],
         };
         let client = self.session.client.as_bytes();
         black_box([head.first(), head.last(), client.first()].map(Option::<&u8>::copied));
@@ -119,6 +130,34 @@ impl Bayeux {
     pub(super) fn is_open(&self) -> bool {
         self.session.is_open
     }
+
+    pub(super) fn is_subscribed(&self) -> bool {
+        self.session.is_subscribed
+    }
+}
+
+impl Way {
+    /// Long polls, and the request that has their `first` message.
+    fn polls(host: &str, path: &str, first: &str) -> (Self, Vec<u8>) {
+        let head = format!(
+            "POST {path} HTTP/1.1\r\nHost: {host}\r\nContent-Type: application/json\r\nContent-Length: "
+        );
+        let mut asks = Vec::new();
+        post(&head, first, &mut asks);
+        let (body, answer) = (Body::default(), Vec::new());
+        (Self::Polls { head, body, answer }, asks)
+    }
+
+    /// A WebSocket whose `first` message this is, and what asks for it.
+    fn socket(host: &str, path: &str, first: String) -> (Self, Vec<u8>) {
+        let (frames, first) = (Box::new(Frames::new()), Some(first));
+        (Self::Socket { frames, first }, Frames::request(host, path))
+    }
+}
+
+/// What stands before `#` in `path`, and the channel behind it.
+fn split(path: &str) -> (&str, &str) {
+    path.split_once('#').unwrap_or((path, "/"))
 }
 
 fn post(head: &str, body: &str, say: &mut Vec<u8>) {
@@ -131,7 +170,7 @@ fn post(head: &str, body: &str, say: &mut Vec<u8>) {
 impl Session {
     /// One that reads the channel behind `#` in `path`, and what stands before that.
     fn new<'a>(path: &'a str, confirms: bool, by: &'static str) -> (Self, &'a str) {
-        let (path, channel) = path.split_once('#').unwrap_or((path, "/"));
+        let (path, channel) = split(path);
         let session = Self {
             channel: channel.to_owned(),
             confirms,
@@ -139,6 +178,7 @@ impl Session {
             client: String::new(),
             ack: 0,
             sent: 0,
+            is_subscribed: false,
             is_open: false,
         };
         (session, path)
@@ -163,7 +203,11 @@ impl Session {
     }
 
     /// Takes a whole answer, and gives what it asks next.
-    fn answered(&mut self, answer: &[u8], found: &mut impl FnMut(&[u8])) -> Result<String, String> {
+    fn answered(
+        &mut self,
+        answer: &[u8],
+        found: &mut impl FnMut(Found<'_>),
+    ) -> Result<String, String> {
         let last = Answer::with(answer, |said| {
             said.events().for_each(found);
             self.ack = said.ack.unwrap_or(self.ack);
@@ -173,24 +217,33 @@ impl Session {
             said.last
         })?;
         // The first request for events is answered at once.
-        let advice = match self.is_open {
-            true => "",
-            false => ",\"advice\":{\"timeout\":0}",
-        };
-        self.is_open |= last == Last::Subscribe;
+        let at_once = !self.is_subscribed;
+        self.is_subscribed |= last == Last::Subscribe;
+        self.is_open = self.is_subscribed;
+        Ok(match last {
+            Last::Handshake => self.subscribe(),
+            Last::Subscribe | Last::Other => self.connect(at_once),
+        })
+    }
+
+    fn subscribe(&mut self) -> String {
         self.sent += 1;
+        let (client, channel) = (&self.client, &self.channel);
+        self.message(&[&format!(
+            "\"channel\":\"/meta/subscribe\",\"clientId\":\"{client}\",\"subscription\":\"{channel}\""
+        )])
+    }
+
+    /// The next request for events, which is to be answered `at_once` or when there are any.
+    fn connect(&mut self, at_once: bool) -> String {
+        self.sent += 1;
+        let advice = match at_once {
+            true => ",\"advice\":{\"timeout\":0}",
+            false => "",
+        };
         let Self {
-            channel,
-            client,
-            by,
-            ack,
-            ..
+            client, by, ack, ..
         } = &*self;
-        if last == Last::Handshake {
-            return Ok(self.message(&[&format!(
-                "\"channel\":\"/meta/subscribe\",\"clientId\":\"{client}\",\"subscription\":\"{channel}\""
-            )]));
-        }
         let mut number = itoa::Buffer::new();
         let [ext, ack, end] = match self.confirms {
             true => ["\",\"ext\":{\"ack\":", number.format(*ack), "}"],
@@ -198,7 +251,7 @@ impl Session {
         };
         let connect = "\"channel\":\"/meta/connect\",\"clientId\":\"";
         let way = "\",\"connectionType\":\"";
-        Ok(self.message(&[connect, client, way, by, ext, ack, end, advice]))
+        self.message(&[connect, client, way, by, ext, ack, end, advice])
     }
 }
 
@@ -237,7 +290,7 @@ mod tests {
             let (mut reader, mut say) = Bayeux::open("h", "/bayeux#/a", true);
             let mut events = Vec::new();
             for part in all.as_bytes().chunks(bytes) {
-                let mut found = |event: &[u8]| events.push(event.len());
+                let mut found = |event: Found<'_>| events.push(event.message.len());
                 reader
                     .feed(part, &mut found, &mut say)
                     .expect("all is well");
@@ -265,10 +318,36 @@ mod tests {
         for data in ["1", "1", "2", "1"] {
             let (mut reader, mut say) = Bayeux::open("h", "/bayeux#/a", false);
             let mut events = Vec::new();
-            let mut found = |event: &[u8]| events.push(event.to_vec());
+            let mut found = |event: Found<'_>| events.push(event.message.to_vec());
             let fed = reader.feed(answer(data).as_bytes(), &mut found, &mut say);
             assert_eq!((fed, events), (Ok(()), vec![data.into()]));
         }
+    }
+
+    #[test]
+    fn a_session_comes_back_without_waiting_and_knows_what_may_be_repeated() {
+        let (mut reader, mut say) = Bayeux::open("h", "/bayeux#/a", false);
+        for said in [
+            r#"[{"channel":"/meta/handshake","successful":true,"clientId":"c"}]"#,
+            r#"[{"channel":"/meta/subscribe","successful":true}]"#,
+        ] {
+            assert!(!reader.is_subscribed());
+            let fed = reader.feed(whole(said).as_bytes(), &mut |_| {}, &mut say);
+            fed.expect("all is well");
+        }
+        let asks = String::from_utf8(reader.come_back("other", "/bayeux#/a")).expect("text");
+        assert!(asks.starts_with("POST /bayeux HTTP/1.1\r\nHost: other\r\n"));
+        assert!(asks.ends_with(
+            r#"[{"id":"4","channel":"/meta/connect","clientId":"c","connectionType":"long-polling","advice":{"timeout":0}}]"#
+        ));
+        assert!(reader.is_subscribed() && !reader.is_open());
+        let said = r#"[{"channel":"/a","data":1,"ext":{"halley":{"repeat":true}}},{"channel":"/a","data":2},
+            {"channel":"/meta/connect","successful":true}]"#;
+        let (mut marked, mut say) = (Vec::new(), Vec::new());
+        let mut found = |event: Found<'_>| marked.push(event.may_be_repeated);
+        let fed = reader.feed(whole(said).as_bytes(), &mut found, &mut say);
+        assert_eq!((fed, marked), (Ok(()), vec![true, false]));
+        assert!(reader.is_open() && say.ends_with(br#""long-polling"}]"#));
     }
 
     #[test]

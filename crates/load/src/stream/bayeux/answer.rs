@@ -8,6 +8,8 @@ use std::cell::RefCell;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
+use crate::stream::Found;
+
 thread_local! {
     static LATEST: RefCell<Option<Answer>> = const { RefCell::new(None) };
 }
@@ -15,7 +17,8 @@ thread_local! {
 /// See the module.
 pub(super) struct Answer {
     bytes: Vec<u8>,
-    events: Vec<Box<str>>,
+    /// The data of each, and whether it is marked as one that may have come before.
+    events: Vec<(Box<str>, bool)>,
     /// What it is confirmed by.
     pub(super) ack: Option<u64>,
     pub(super) client: Option<String>,
@@ -47,6 +50,15 @@ struct Message<'a> {
 struct Ext<'a> {
     #[serde(borrow)]
     ack: Option<&'a RawValue>,
+    #[serde(default)]
+    halley: Own,
+}
+
+/// What Halley adds to an event.
+#[derive(Default, Deserialize)]
+struct Own {
+    #[serde(default)]
+    repeat: bool,
 }
 
 impl Answer {
@@ -60,8 +72,11 @@ impl Answer {
     }
 
     /// The data of each of its events.
-    pub(super) fn events(&self) -> impl Iterator<Item = &[u8]> {
-        self.events.iter().map(|event| event.as_bytes())
+    pub(super) fn events(&self) -> impl Iterator<Item = Found<'_>> {
+        self.events.iter().map(|(data, is_marked)| Found {
+            message: data.as_bytes(),
+            may_be_repeated: *is_marked,
+        })
     }
 
     fn read(bytes: &[u8]) -> Option<Self> {
@@ -69,7 +84,8 @@ impl Answer {
         let (mut events, mut ack, mut client, mut last) = (Vec::new(), None, None, None);
         for message in messages {
             if !message.channel.starts_with("/meta/") {
-                events.push(message.data.map_or("", RawValue::get).into());
+                let is_marked = message.ext.is_some_and(|ext| ext.halley.repeat);
+                events.push((message.data.map_or("", RawValue::get).into(), is_marked));
                 continue;
             }
             if message.successful != Some(true) {
