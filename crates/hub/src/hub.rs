@@ -174,6 +174,17 @@ impl Hub {
         copy.map_or(Revision::ZERO, |copy| copy.delivered())
     }
 
+    /// Readers of a pattern who go on from before this place in `shard` are told of a gap, as far as this node knows: a channel that
+    /// had something up to there is gone, and its name is not known any more.
+    #[must_use]
+    pub fn erased(&self, shard: ShardId) -> Revision {
+        let current = self.0.shared.current();
+        let copy = current.as_ref().and_then(|current| current.shard(shard));
+        copy.map_or(Revision::ZERO, |copy| {
+            copy.lock().windows.forgotten().erased
+        })
+    }
+
     /// Completes every [`Subscription::ready`] once, so that whoever reads looks up.
     pub fn stir(&self) {
         if let Some(current) = self.0.shared.current() {

@@ -359,7 +359,8 @@ impl Connecting {
             return Ok(Some(answered));
         }
         let owes_no_more = !begin.as_of.is_empty() && !place.owes_gaps;
-        if answered.given.is_empty() && !failed && !is_far(&record, &place) && !owes_no_more {
+        let is_quiet = answered.given.is_empty() && !failed && !owes_no_more;
+        if is_quiet && !is_far(&record, &place) && !self.has_passed_erased(&record, &place) {
             self.seated.was = place.to_remember(begin.after);
             // The log will not speak against this answer.
             if self.word == OwnWord::Taken {

@@ -1,7 +1,7 @@
 //! Where a client is when it asks for events: by its own number, by what the log has of it, or by what this node knows besides.
 
 use halley_log::LogError;
-use halley_shard::{Places, Received, Revision};
+use halley_shard::{Interest, Places, Received, Revision, ShardId, Subscribed};
 
 use super::Connecting;
 use crate::{Refused, limits::LAG_MAX, reading::Place, seats::way, sessions::Record};
@@ -123,6 +123,25 @@ impl Connecting {
     pub(super) fn follows_a_failure(&self, record: &Record) -> bool {
         let holds = record.session.as_ref().is_some_and(|session| session.holds);
         holds && self.does_not_wait()
+    }
+
+    /// Whether its client reads a pattern and has come past a channel that is gone, on its way from where the log has it to `place`. Another
+    /// node would begin there, and tell it of a gap, as nobody knows that channel's name any more.
+    pub(super) fn has_passed_erased(&self, record: &Record, place: &Place) -> bool {
+        let Some(session) = record.session.as_deref() else {
+            return false;
+        };
+        let noted = session.given.as_ref().map_or(&[][..], |given| &given.to);
+        let has_passed = |pattern: &Subscribed| {
+            (0..).zip(&place.each).any(|(shard, at)| {
+                let of = |places: &[Revision]| places.get(usize::from(shard)).copied();
+                let erased = Some(self.sessions.hub().erased(ShardId::new(shard)));
+                of(noted).max(of(&pattern.starts)) < erased && erased <= *at
+            })
+        };
+        let is_pattern = |one: &&Subscribed| matches!(one.interest, Interest::Pattern(_));
+        let mut patterns = session.subscriptions.iter().filter(is_pattern);
+        patterns.any(has_passed)
     }
 }
 

@@ -390,6 +390,43 @@ async fn subscribes_while_he_waits(nodes: &Nodes, acks: bool, count: usize) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn who_has_waited_in_vain_hears_of_nothing_that_others_have_deleted_at_the_next_node() {
+    for acks in [true, false] {
+        for (shards, events) in [(1, 0), (1, 2), (4, 0), (4, 2)] {
+            goes_elsewhere(&nodes(shards), acks, events).await;
+            goes_elsewhere(&nodes(shards).in_cohorts(), acks, events).await;
+        }
+    }
+}
+
+async fn goes_elsewhere(nodes: &Nodes, acks: bool, events: u64) {
+    let mut client = Client::new(nodes, acks).await;
+    nodes.subscribe(0, &client.name, &["/room/*"]).await;
+    for data in 0..events {
+        client.hear(nodes, data).await;
+    }
+    let deleting = async {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        for other in (0..16).map(|one| format!("/theirs/{one}")) {
+            nodes.publish(&other, 0).await;
+            let other = ChannelName::parse(&other).unwrap();
+            nodes.publisher.delete(other, LONG).await.unwrap();
+        }
+    };
+    let (mut told, ()) = tokio::join!(client.ask(nodes, 0, LONG), deleting);
+    told.extend(client.ask(nodes, 1, LONG).await);
+    // The log is told once.
+    let kept = nodes.each[0].kept(client.name.id).unwrap();
+    let head = nodes.each[0].head(&kept).await.unwrap();
+    told.extend(client.ask(nodes, 1, LONG).await);
+    assert!(acks || head == nodes.each[0].head(&kept).await.unwrap());
+    // As after a failure.
+    told.extend(client.ask(nodes, 0, Duration::ZERO).await);
+    assert!(told.is_empty(), "{acks}, {events}: {told:?}");
+    client.hear(nodes, events).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_gap_that_ends_a_cohort_is_told_with_what_is_behind_it() {
     for acks in [true, false] {
         let nodes = nodes(1).in_cohorts();
