@@ -43,16 +43,23 @@ impl Tried {
         (self.reached, self.sent_on) = (true, None);
     }
 
-    /// Notes why an attempt has failed; gives what to tell if it was the last. That is not "nobody can be reached" while `any_answers`
-    /// and a node has said why it cannot serve, as does the one that a lost majority leaves.
-    pub(crate) fn note_failure(&mut self, error: &ClientError, any_answers: bool) -> ClientError {
+    /// An attempt has failed. What a node has said before counts on while `any_answers`.
+    pub(crate) fn note_failure(&mut self, error: &ClientError, any_answers: bool) {
         let is_unreachable = matches!(error, ClientError::Unreachable { .. });
         self.reached |= !is_unreachable;
         if !(is_unreachable && any_answers) {
             let sends_on = error.is_of_this_endpoint() && !error.is_unreachable();
             self.sent_on = sends_on.then(|| error.clone());
         }
-        self.sent_on.as_ref().unwrap_or(error).clone()
+    }
+
+    /// Why something was not done whose last attempt has failed so. That is not "nobody can be reached" where a node has said why it
+    /// cannot serve, as does the one that a lost majority leaves.
+    pub(crate) fn cause(&self, last: ClientError) -> ClientError {
+        match last {
+            ClientError::Unreachable { .. } => self.sent_on.clone().unwrap_or(last),
+            _ => last,
+        }
     }
 }
 
@@ -225,13 +232,13 @@ impl Attempts<'_> {
             self.unknown.get_or_insert(self.newest);
         }
         let any_answers = self.shared.endpoints.any_answers();
-        let told = self.tried.note_failure(&error, any_answers);
+        self.tried.note_failure(&error, any_answers);
         let forgotten = |since| self.elapsed() >= since + REMEMBERED;
         if !error.is_retryable() || self.unknown.is_some_and(forgotten) {
-            return Err(self.last(told));
+            return Err(self.last(error));
         }
         if self.elapsed() >= self.shared.patience(self.tried.reached, self.failures) {
-            return Err(self.last(told));
+            return Err(self.last(error));
         }
         // The other endpoints are tried at once.
         let round = self.shared.endpoints.count();
@@ -244,7 +251,7 @@ impl Attempts<'_> {
         };
         self.failures += 1;
         if pause >= self.left() {
-            return Err(self.last(told));
+            return Err(self.last(error));
         }
         self.shared.env.clock.sleep(pause).await;
         self.newest = self.elapsed();
@@ -256,7 +263,7 @@ impl Attempts<'_> {
         if self.unknown.is_some() {
             error.after_unknown(self.harm)
         } else {
-            error
+            self.tried.cause(error)
         }
     }
 }
@@ -350,12 +357,11 @@ mod tests {
             (true, &["overloaded", nobody], nobody),
         ] {
             let mut tried = Tried::default();
-            let all = failures.iter().copied().map(error);
-            let all: Vec<_> = all
-                .map(|one| tried.note_failure(&one, any_answers))
-                .collect();
-            let last = all.last().map(ClientError::code);
-            assert_eq!(last, Some(told), "{failures:?}");
+            for failure in failures {
+                tried.note_failure(&error(failure), any_answers);
+            }
+            let last = error(failures[failures.len() - 1]);
+            assert_eq!(tried.cause(last).code(), told, "{failures:?}");
         }
     }
 }

@@ -181,10 +181,10 @@ impl Subscription {
                         return Ok(delivery);
                     }
                 }
-                Ok(None) => self.lost(&ClientError::no_answer("the stream ended"))?,
+                Ok(None) => self.lost(ClientError::no_answer("the stream ended"))?,
                 Err(status) => {
                     let error = link.listener.error_of(&status);
-                    self.lost(&error)?;
+                    self.lost(error)?;
                 }
             }
         }
@@ -283,7 +283,7 @@ impl Subscription {
                 if error.is_of_this_endpoint() {
                     self.shared.move_on(route);
                 }
-                self.lost(&error)
+                self.lost(error)
             }
         }
     }
@@ -300,17 +300,18 @@ impl Subscription {
     }
 
     /// Has the next attempt wait, or ends for good.
-    fn lost(&mut self, error: &ClientError) -> Result<(), ClientError> {
-        self.hang_up(error);
+    fn lost(&mut self, error: ClientError) -> Result<(), ClientError> {
+        self.hang_up(&error);
         let now = self.shared.env.clock.monotonic();
         let since = *self.failing_since.get_or_insert(now);
         let any_answers = self.shared.endpoints.any_answers();
-        let told = self.tried.note_failure(error, any_answers);
+        self.tried.note_failure(&error, any_answers);
         let patience = self.shared.patience(self.tried.reached, self.failures);
         let late = !self.is_opened && now.saturating_sub(since) >= patience;
         if late || !error.is_retryable() {
-            self.ended = Some(told.clone());
-            return Err(told);
+            let error = self.tried.cause(error);
+            self.ended = Some(error.clone());
+            return Err(error);
         }
         let pause = self
             .shared

@@ -326,8 +326,8 @@ impl Sender {
             return;
         }
         let any_answers = self.shared.endpoints.any_answers();
-        let told = self.tried.note_failure(&error, any_answers);
-        self.expire(&told);
+        self.tried.note_failure(&error, any_answers);
+        self.expire(&error);
         if self.unanswered.is_empty() {
             return;
         }
@@ -336,7 +336,7 @@ impl Sender {
             .backoff(self.failures)
             .max(error.retry().unwrap_or_default());
         self.failures += 1;
-        self.obstacle = Some(told);
+        self.obstacle = Some(error);
         self.meanwhile(pause, std::future::pending::<()>()).await;
     }
 
@@ -375,7 +375,10 @@ impl Sender {
 
     fn refuse_first(&mut self, error: ClientError) {
         if let Some(first) = self.unanswered.front() {
-            let error = first.last(error);
+            let error = first.last(match first.may_be_stored {
+                true => error,
+                false => self.tried.cause(error),
+            });
             self.answer_first(Err(error));
         }
     }
