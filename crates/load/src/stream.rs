@@ -115,6 +115,11 @@ impl Stream {
         asks
     }
 
+    /// Whether its session is over, so that no connection helps.
+    pub(crate) fn is_refused(&self) -> bool {
+        matches!(self, Self::Bayeux(session) if session.is_refused())
+    }
+
     /// Whether it would miss nothing by another connection.
     pub(crate) fn can_come_back(&self) -> bool {
         match self {

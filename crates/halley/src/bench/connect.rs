@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use halley_client::Publish;
+use halley_client::{Publish, Published};
 use halley_load::{Lane, Moment, Progress, Report, closed};
 use serde::Serialize;
 use tokio::runtime::Handle;
@@ -18,9 +18,6 @@ use crate::{
     cli::{self, Output},
     exit::Failure,
 };
-
-/// The offset of the first event that readers have missed: their cursor names the one before it.
-const FIRST_MISSED: u64 = 2;
 
 /// What is measured, as `--output json` prints it.
 #[derive(Debug, Serialize)]
@@ -60,15 +57,15 @@ pub(super) async fn run(given: cli::BenchConnect, form: Output) -> Result<(), Fa
         time: Duration::from_secs(given.load.seconds.into()),
         bytes: given.load.bytes,
     };
-    let since = match given.missed {
+    let before = match given.missed {
         0 => None,
         _ => Some(first(&place, &plan.channels[0]).await?),
     };
     let progress = Arc::new(Progress::default());
     let (there, watched, asked) = (place.clone(), Arc::clone(&progress), plan.clone());
     let measured = watch::run(&progress, move || {
-        let lanes = miss(given.missed, &asked, &there)?;
-        let missed = (since.as_deref(), &lanes[..]);
+        let lanes = miss(given.missed, before.as_ref(), &asked, &there)?;
+        let missed = (before.as_ref().map(|before| &*before.cursor), &lanes[..]);
         let storm = storm(&given, &asked, missed, &there, &watched, form);
         storm.map_err(|error| outcome::failed(&error))
     });
@@ -85,29 +82,33 @@ pub(super) async fn run(given: cli::BenchConnect, form: Output) -> Result<(), Fa
     }
 }
 
-/// The cursor behind an event before those that are missed.
-async fn first(place: &Place, channel: &str) -> Result<String, Failure> {
+/// Publishes an event before those that are missed.
+async fn first(place: &Place, channel: &str) -> Result<Published, Failure> {
     let published = place.client.publish(Publish::json(channel, "{}")).await;
-    let published = published.map_err(|error| Failure::Refused {
+    published.map_err(|error| Failure::Refused {
         code: error.code().to_owned(),
         detail: error.detail().to_owned(),
-    })?;
-    Ok(published.cursor)
+    })
 }
 
-/// Publishes what readers are to have missed; gives who has done that.
-fn miss(missed: u32, plan: &Plan, place: &Place) -> Result<[Lane; 1], Failure> {
+/// Publishes what readers are to have `missed` who have the event `before`; gives who has done that.
+fn miss(
+    missed: u32,
+    before: Option<&Published>,
+    plan: &Plan,
+    place: &Place,
+) -> Result<[Lane; 1], Failure> {
     let channels = own(0, 1, &plan.channels);
     let lane = Lane::by_grpc(place.client.clone(), channels, plan.bytes as usize);
     let mut lanes = [lane];
-    if missed == 0 {
+    let Some(before) = before else {
         return Ok(lanes);
-    }
+    };
     let published = closed(&mut lanes, missed, Duration::ZERO, |_| Ok(()));
     published.map_err(|error| outcome::failed(&error))?;
     // A token may have no right to ask.
     match Handle::current().block_on(place.client.channel(&plan.channels[0])) {
-        Ok(kept) if kept.first_offset > FIRST_MISSED => Err(Failure::Usage(format!(
+        Ok(kept) if kept.first_offset > before.offset + 1 => Err(Failure::Usage(format!(
             "--missed {missed}: a channel of this cluster keeps {} events of {} bytes",
             kept.events, plan.bytes
         ))),

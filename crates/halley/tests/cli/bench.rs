@@ -185,13 +185,12 @@ async fn outlive(signal: Signal, transport: &str) {
     })
     .await;
     send(edge.pid, signal);
-    // Five of ten read there.
-    until("all readers at the other node", async || {
-        let metrics = http::get(replica.ops, "/metrics", &[]).await.ok()?;
-        let text = String::from_utf8_lossy(&metrics.body).into_owned();
-        text.lines()
-            .any(|line| line == "halley_subscriptions 10")
-            .then_some(())
+    until("its end", async || (!lives(edge.pid)).then_some(())).await;
+    // Five of ten read there. The bench ends only when they have these too.
+    let delivered = async || sessions::metric(replica, "halley_deliveries_total").await;
+    let before = delivered().await;
+    until("further events", async || {
+        (delivered().await >= before + 200).then_some(())
     })
     .await;
     bench.signal(Signal::INT);

@@ -193,7 +193,7 @@ impl Crowd {
         match (heard, returning) {
             (Ok(()), _) => Ok(()),
             // Who was never let in is told why, and who has neither cursor nor session would miss something.
-            (Err(why), Some(returning)) if was_away || can_come_back => {
+            (Err(why), Some(returning)) if (was_away || can_come_back) && !stream.is_refused() => {
                 returning.lost(index, stream.cursor(), &why)
             }
             (Err(why), _) => Err(why),

@@ -54,6 +54,8 @@ struct Session {
     is_subscribed: bool,
     /// It is subscribed, and has had an answer by this connection.
     is_open: bool,
+    /// The server has said no, which it would by any connection.
+    is_refused: bool,
 }
 
 impl Bayeux {
@@ -131,6 +133,10 @@ impl Bayeux {
         self.session.is_open
     }
 
+    pub(super) fn is_refused(&self) -> bool {
+        self.session.is_refused
+    }
+
     pub(super) fn is_subscribed(&self) -> bool {
         self.session.is_subscribed
     }
@@ -180,6 +186,7 @@ impl Session {
             sent: 0,
             is_subscribed: false,
             is_open: false,
+            is_refused: false,
         };
         (session, path)
     }
@@ -215,7 +222,8 @@ impl Session {
                 client.clone_into(&mut self.client);
             }
             said.last
-        })?;
+        });
+        let last = last.inspect_err(|_| self.is_refused = true)?;
         // The first request for events is answered at once.
         let at_once = !self.is_subscribed;
         self.is_subscribed |= last == Last::Subscribe;
@@ -355,6 +363,6 @@ mod tests {
         let (mut reader, mut say) = Bayeux::open("h", "/bayeux#/a", false);
         let refused = whole(r#"[{"channel":"/meta/handshake","successful":false}]"#);
         let fed = reader.feed(refused.as_bytes(), &mut |_| {}, &mut say);
-        assert!(fed.is_err_and(|error| error.contains("false")));
+        assert!(fed.is_err_and(|error| error.contains("false")) && reader.is_refused());
     }
 }

@@ -1,6 +1,6 @@
 //! Who sends the messages of a request, or of a socket.
 //!
-//! Invariant: a token of the request that is not good refuses every message but one that shows a token of its own. A page cannot change
+//! Invariant: where the request's token is not good, nothing is done but by a token that a message shows. A page cannot change
 //! the address that it was configured with: the token there ends while its messages have newer ones.
 
 use halley_auth::Who;
