@@ -24,6 +24,8 @@ const PROFILE: &str = "image";
 /// The variable by which cargo takes flags for rustc that may hold spaces, and what stands between them.
 const ENCODED_FLAGS: &str = "CARGO_ENCODED_RUSTFLAGS";
 const FLAG_SEPARATOR: &str = "\x1f";
+/// Names of tables, which neither a panic nor a profile shows. With them the guided program is too large for an image.
+const UNREAD_SYMBOLS: [&str; 2] = ["GCC_except_table*", "*__CALLSITE*"];
 /// What is said where the compiler cannot be guided.
 const WITHOUT: &str = "no guided build; `cargo build --profile image` builds without counts";
 
@@ -47,14 +49,22 @@ pub(crate) fn unguided(system: &str, programs: &[&str]) -> anyhow::Result<PathBu
 
 /// The same by counts. Programs for `system` must run here.
 pub(crate) fn guided(system: &str, programs: &[&str]) -> anyhow::Result<PathBuf> {
-    let profdata = llvm_profdata().context(WITHOUT)?;
+    let profdata = llvm_tool("llvm-profdata").context(WITHOUT)?;
+    let objcopy = llvm_tool("llvm-objcopy").context(WITHOUT)?;
     let folder = target().join("program");
     let _alone = lock(&folder)?;
     let counting = cargo_build(system, &["halley"], &folder, Some("-Cprofile-generate"))?;
     let counts =
         counts(&counting.join("halley"), &folder.join(system), &profdata).context(WITHOUT)?;
     let guided = format!("-Cprofile-use={}", counts.display());
-    cargo_build(system, programs, &target(), Some(&guided))
+    let built = cargo_build(system, programs, &target(), Some(&guided))?;
+    for program in programs {
+        let mut strip = Command::new(&objcopy);
+        strip.arg("--wildcard");
+        strip.args(UNREAD_SYMBOLS.map(|names| format!("--strip-symbol={names}")));
+        run(strip.arg(built.join(program)))?;
+    }
+    Ok(built)
 }
 
 /// Waits until no other guided build uses `folder`, and keeps them out until the file is closed: all write the same counts.
@@ -139,16 +149,17 @@ fn counts(counting: &Path, folder: &Path, profdata: &Path) -> anyhow::Result<Pat
     Ok(counts)
 }
 
-/// The `llvm-profdata` of this rustc, which rustup installs where it is missing: another's files may not be understood.
-fn llvm_profdata() -> anyhow::Result<PathBuf> {
-    let profdata = Path::new(&rustc_says("target-libdir")?).with_file_name("bin/llvm-profdata");
-    let needed = || format!("{} is needed (rustup: llvm-tools)", profdata.display());
-    if !profdata.exists() {
+/// A tool of this rustc's LLVM, which rustup installs where it is missing: another's files may not be understood.
+fn llvm_tool(name: &str) -> anyhow::Result<PathBuf> {
+    let tools = Path::new(&rustc_says("target-libdir")?).with_file_name("bin");
+    let tool = tools.join(name);
+    let needed = || format!("{} is needed (rustup: llvm-tools)", tool.display());
+    if !tool.exists() {
         run(Command::new("rustup").args(["component", "add", "llvm-tools"]))
             .with_context(needed)?;
     }
-    ensure!(profdata.exists(), needed());
-    Ok(profdata)
+    ensure!(tool.exists(), needed());
+    Ok(tool)
 }
 
 fn rustc_says(what: &str) -> anyhow::Result<String> {
