@@ -216,7 +216,11 @@ impl Session {
         found: &mut impl FnMut(Found<'_>),
     ) -> Result<String, String> {
         let last = Answer::with(answer, |said| {
-            said.events().for_each(found);
+            for mut event in said.events() {
+                // Whoever confirms is promised each event once.
+                event.may_be_repeated &= !self.confirms;
+                found(event);
+            }
             self.ack = said.ack.unwrap_or(self.ack);
             if let Some(client) = said.client.as_ref().filter(|_| self.client.is_empty()) {
                 client.clone_into(&mut self.client);
@@ -356,6 +360,11 @@ mod tests {
         let fed = reader.feed(whole(said).as_bytes(), &mut found, &mut say);
         assert_eq!((fed, marked), (Ok(()), vec![true, false]));
         assert!(reader.is_open() && say.ends_with(br#""long-polling"}]"#));
+
+        let (mut confirming, _) = Bayeux::open("h", "/bayeux#/a", true);
+        let mut found = |event: Found<'_>| assert!(!event.may_be_repeated);
+        let fed = confirming.feed(whole(said).as_bytes(), &mut found, &mut say);
+        assert_eq!(fed, Ok(()));
     }
 
     #[test]
