@@ -287,7 +287,7 @@ mod tests {
     }
 
     /// What is told in the end, without any time for another attempt.
-    async fn told(harm: Harm, errors: [ClientError; 2]) -> String {
+    async fn told<const N: usize>(harm: Harm, errors: [ClientError; N]) -> String {
         let config = ClientConfig {
             deadline: Duration::ZERO,
             ..ClientConfig::default()
@@ -334,6 +334,17 @@ mod tests {
                 "no_leader"
             );
             assert_eq!(told(harm, [before, unreachable()]).await, "unreachable");
+        }
+    }
+
+    #[tokio::test]
+    async fn no_leader_is_told_in_the_place_of_unreachable_only_where_nothing_may_be_done() {
+        for harm in [Harm::None, Harm::Twice] {
+            let refusal = [refused("no_leader"), unreachable()];
+            assert_eq!(told(harm, refusal).await, "no_leader");
+            let unknown = ClientError::no_answer("none");
+            let behind_it = [unknown, refused("no_leader"), unreachable()];
+            assert_eq!(told(harm, behind_it).await, "unknown_outcome");
         }
     }
 

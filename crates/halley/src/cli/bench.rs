@@ -236,7 +236,8 @@ mod tests {
     fn channels_of_a_bench_stand_in_paths() {
         assert_eq!(below("/bench/"), Ok("/bench".into()));
         assert_eq!(below("/teams/a-1"), Ok("/teams/a-1".into()));
-        for text in ["bench", "", "/", "/a b", "/a?b", "/a//b", "/$sys"] {
+        assert!(below("/").is_err_and(|why| why.contains("/bench")));
+        for text in ["bench", "", "/a b", "/a?b", "/a//b", "/$sys"] {
             assert!(below(text).is_err(), "{text}");
         }
     }
