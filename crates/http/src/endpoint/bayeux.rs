@@ -4,8 +4,8 @@
 //! status but 200 for a broken connection.
 
 mod browsers;
+mod credentials;
 mod exchange;
-mod sender;
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ use crate::{
     reply::Reply,
     who::Cookies,
 };
-use sender::Sender;
+use credentials::Credentials;
 
 pub(crate) use browsers::{Browsers, browser_of};
 pub(crate) use exchange::{
@@ -75,7 +75,7 @@ pub(crate) async fn bayeux(
                 true => in_pairs(&body, limits)?,
                 false => bayeux::parse(&body, limits)?,
             };
-            let who = Sender::read(front, parts, Cookies::Count);
+            let who = Credentials::read(front, parts, Cookies::Count);
             let exchange = Exchange::new(front, who, Ok(())).of(browsers::browser(parts));
             if matches!(&messages[..], [one] if one.waits()) {
                 return Ok(match exchange.take_up(messages.remove(0)).await? {
@@ -141,7 +141,7 @@ async fn script(
         Reject::new(Code::ParameterInvalid, detail)
     })?;
     let mut messages = in_pairs(query, &front.config().limits)?;
-    let who = Sender::read(front, parts, Cookies::Ignored);
+    let who = Credentials::read(front, parts, Cookies::Ignored);
     let may_call = front.cors().check_script(parts);
     // One that hides where it is may be without an origin: browsers let it show no credentials, as Faye's client does.
     let is_elsewhere = may_call.is_ok() && parts.headers.contains_key(REFERER);
@@ -200,7 +200,11 @@ fn socket(front: &Arc<Front>, parts: &Parts) -> Result<Answer, Reject> {
     let accept = ws::accept(parts)?;
     front.cors().check_page(parts)?;
     admit(front, parts)?;
-    let exchange = Exchange::new(front, Sender::read(front, parts, Cookies::Count), Ok(()));
+    let exchange = Exchange::new(
+        front,
+        Credentials::read(front, parts, Cookies::Count),
+        Ok(()),
+    );
     let opened = carrier::Opened::Bayeux(Kept::new(Box::new(exchange.on_socket())));
     Ok(ws::agreed(accept, opened))
 }

@@ -14,7 +14,7 @@ use crate::{
 
 /// See the module.
 #[derive(Clone, Debug)]
-pub(crate) struct Sender(Result<Who, Box<Unproven>>);
+pub(crate) struct Credentials(Result<Who, Box<Unproven>>);
 
 #[derive(Clone, Debug)]
 struct Unproven {
@@ -24,14 +24,14 @@ struct Unproven {
     otherwise: Option<Who>,
 }
 
-impl From<Who> for Sender {
+impl From<Who> for Credentials {
     fn from(who: Who) -> Self {
         Self(Ok(who))
     }
 }
 
-impl Sender {
-    /// That of a request.
+impl Credentials {
+    /// Those of a request.
     pub(super) fn read(front: &Front, parts: &Parts, cookies: Cookies) -> Self {
         Self(who::who(front, parts, cookies).map_err(|reject| {
             let rejection = reject.rejection;

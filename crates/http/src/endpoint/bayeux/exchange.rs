@@ -15,7 +15,7 @@ use halley_wire::{
     },
 };
 
-use super::Sender;
+use super::Credentials;
 use crate::{
     carrier::streamed::retry_ms,
     front::Front,
@@ -36,7 +36,7 @@ pub(crate) type List = Result<Vec<u8>, Rejection>;
 #[derive(Clone, Debug)]
 pub(crate) struct Exchange {
     front: Arc<Front>,
-    sender: Sender,
+    credentials: Credentials,
     /// Why the page that asks may not publish.
     publishes: Result<(), Box<Rejection>>,
     /// The page is of another origin that may call this node.
@@ -99,10 +99,14 @@ impl From<Refused> for Wrong {
 }
 
 impl Exchange {
-    pub(crate) fn new(front: &Arc<Front>, sender: Sender, publishes: Result<(), Reject>) -> Self {
+    pub(crate) fn new(
+        front: &Arc<Front>,
+        credentials: Credentials,
+        publishes: Result<(), Reject>,
+    ) -> Self {
         Self {
             front: Arc::clone(front),
-            sender,
+            credentials,
             publishes: publishes.map_err(|reject| Box::new(reject.rejection)),
             is_elsewhere: false,
             way: Way::Requests(None),
@@ -152,7 +156,7 @@ impl Exchange {
         let asks = |one: &Message| one.channel == bayeux::HANDSHAKE && one.token.is_none();
         let access = self.front.access();
         let is_over = |who: &Who| access.may_go_on(&who.caller).is_err();
-        messages.iter().any(asks) && self.sender.proven().is_some_and(is_over)
+        messages.iter().any(asks) && self.credentials.proven().is_some_and(is_over)
     }
 
     /// The answers to messages that came together, as one list.
@@ -241,7 +245,7 @@ impl Exchange {
 
     /// Who sent a message, and in which session.
     async fn name_of(&self, message: &Message) -> Result<(Who, Name), Wrong> {
-        let who = self.sender.of(message)?;
+        let who = self.credentials.of(message)?;
         if message.channel.is_empty() {
             return Err(Refusal::Channel.into());
         }
@@ -260,7 +264,7 @@ impl Exchange {
     }
 
     async fn shake_hands(&self, message: &Message, habits: Habits) -> Result<Told, Wrong> {
-        let mut who = self.sender.of(message)?;
+        let mut who = self.credentials.of(message)?;
         message.check_types(self.types())?;
         let access = self.front.access();
         if let Some(token) = &message.token {
@@ -303,7 +307,7 @@ impl Exchange {
 
     /// Who asks by the token that a message shows, or else its request.
     fn shown(&self, message: &Message) -> Result<Caller, Wrong> {
-        let Who { caller, .. } = self.sender.of(message)?;
+        let Who { caller, .. } = self.credentials.of(message)?;
         match &message.token {
             Some(token) => Ok(self.front.access().renewed(&caller, token)?),
             None => Ok(caller),

@@ -51,12 +51,12 @@ struct Ext<'a> {
     #[serde(borrow)]
     ack: Option<&'a RawValue>,
     #[serde(default)]
-    halley: Own,
+    halley: HalleyExt,
 }
 
 /// What Halley adds to an event.
 #[derive(Default, Deserialize)]
-struct Own {
+struct HalleyExt {
     #[serde(default)]
     repeat: bool,
 }
