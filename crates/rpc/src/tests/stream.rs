@@ -138,6 +138,24 @@ async fn an_event_that_is_refused_does_not_end_the_stream() {
 }
 
 #[tokio::test]
+async fn a_number_that_comes_too_late_holds_up_none_behind_it() {
+    let node = Node::start().await;
+    let mut client = node.client.clone();
+    let requests = |numbers: &[u64]| {
+        let each = numbers.iter().map(|number| first(numbered("/a", *number)));
+        each.collect()
+    };
+    let (told, _) = answers(&mut client, requests(&[1, 4])).await;
+    assert_eq!(told, ["1: /a 1", "4: /a 2"]);
+    let (told, ended) = answers(&mut client, requests(&[2, 3, 5, 6])).await;
+    ended.expect("a proper end");
+    assert_eq!(told, ["2: stale_key", "3: stale_key", "5: /a 3", "6: /a 4"]);
+    let (told, _) = answers(&mut client, requests(&[3, 5, 7])).await;
+    assert_eq!(told, ["3: stale_key", "5: /a 3 again", "7: /a 5"]);
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn a_stream_that_breaks_its_form_is_ended() {
     let node = Node::start().await;
     let mut client = node.client.clone();

@@ -238,7 +238,7 @@ impl Queue {
                 self.settled.insert(order.shard, oldest.sequence);
                 (Ok(stored), false)
             }
-            State::Back(order, Err(error @ PublishError::Refused(Refusal::KeyConflict { .. }))) => {
+            State::Back(order, Err(error)) if is_refused_for_good(&error) => {
                 self.settled.insert(order.shard, oldest.sequence);
                 (Err(status::of_publish(&error)), false)
             }
@@ -377,6 +377,14 @@ fn refused_for_now(error: &PublishError) -> Option<ForNow> {
         PublishError::Log(error) if error.is_of_the_moment() => Some(ForNow::NoRoom),
         _ => None,
     }
+}
+
+/// Whether neither it nor one before it can be stored any more, so that those behind it may go on.
+fn is_refused_for_good(error: &PublishError) -> bool {
+    matches!(
+        error,
+        PublishError::Refused(Refusal::KeyConflict { .. } | Refusal::StaleKey { .. })
+    )
 }
 
 async fn over(pause: Option<&mut BoxFuture<'static, ()>>) {
