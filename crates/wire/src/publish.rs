@@ -56,7 +56,7 @@ pub struct PublishForm {
 ///
 /// # Errors
 /// `channel_invalid`; `body_invalid` for JSON or text that is none; `payload_too_large` (of JSON, once compact);
-/// `unsupported` for a charset other than UTF-8; `parameter_invalid` for everything beside the payload.
+/// `unsupported` for a charset other than UTF-8 or ASCII; `parameter_invalid` for everything beside the payload.
 pub fn check(form: PublishForm, limits: &Limits) -> Result<Publication, Rejection> {
     let channel = ChannelName::parse(&form.channel).map_err(|error| {
         Rejection::new(
@@ -216,12 +216,8 @@ fn data(data: &Bytes, content_type: &str, bytes_max: usize) -> Result<Bytes, Rej
     let kind = Kind::of(content_type);
     if kind != Kind::Binary
         && let Some(charset) = media::charset(content_type)
-        && !["utf-8", "utf8"]
-            .iter()
-            .any(|utf8| charset.eq_ignore_ascii_case(utf8))
     {
-        let detail = format!("charset {:?}: only utf-8 is supported", shorten(charset));
-        return Err(Rejection::new(Code::Unsupported, detail));
+        check_charset(charset, data)?;
     }
     // Nothing is scanned that no white space could explain.
     size("payload", data.len(), BODY_BYTES_MAX)?;
@@ -235,6 +231,26 @@ fn data(data: &Bytes, content_type: &str, bytes_max: usize) -> Result<Bytes, Rej
     };
     size("payload", data.len(), bytes_max)?;
     Ok(data)
+}
+
+/// Text is UTF-8, of which ASCII is a part.
+fn check_charset(charset: &str, data: &[u8]) -> Result<(), Rejection> {
+    let is = |names: [&str; 2]| names.iter().any(|name| charset.eq_ignore_ascii_case(name));
+    if is(["utf-8", "utf8"]) {
+        return Ok(());
+    }
+    if !is(["us-ascii", "ascii"]) {
+        let detail = format!("charset {:?}: only utf-8 is supported", shorten(charset));
+        return Err(Rejection::new(Code::Unsupported, detail));
+    }
+    // What is longer is refused for its size.
+    let mut bytes = data.iter().take(BODY_BYTES_MAX);
+    bytes
+        .position(|byte| !byte.is_ascii())
+        .map_or(Ok(()), |at| {
+            let detail = format!("charset {charset:?}: byte {at} is not ASCII, send it as utf-8");
+            Err(Rejection::new(Code::Unsupported, detail))
+        })
 }
 
 fn size(what: &'static str, bytes: usize, bytes_max: usize) -> Result<(), Rejection> {

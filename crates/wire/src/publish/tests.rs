@@ -80,6 +80,13 @@ fn payloads_by_media_type() {
         content(Some("application/json; charset=utf-16"), "1"),
         Err(Code::Unsupported)
     );
+    for ascii in [
+        "text/plain; charset=us-ascii",
+        "application/json;charset=ASCII",
+    ] {
+        assert_eq!(content(Some(ascii), "\"a\""), kept(ascii, "\"a\""));
+        assert_eq!(content(Some(ascii), "\"ä\""), Err(Code::Unsupported));
+    }
     let binary = content(Some("image/png"), b"\xff\0").unwrap();
     assert_eq!(binary, ("image/png".to_owned(), b"\xff\0".to_vec()));
     for broken in [
