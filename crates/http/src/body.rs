@@ -62,8 +62,9 @@ async fn collect(
         let Ok(data) = frame.into_data() else {
             continue;
         };
-        if first.len() + whole.len() + data.len() > limit {
-            return Err(too_large("has more", limit));
+        let read = first.len() + whole.len() + data.len();
+        if read > limit {
+            return Err(too_large(&format!("has at least {read}"), limit));
         }
         // Most bodies are one frame, which then needs no copy.
         if whole.is_empty() && first.is_empty() {
