@@ -1,5 +1,7 @@
 //! The one table from errors to answers: every refusal leaves as RFC 9457 problem details.
 
+use std::{cell::LazyCell, time::Duration};
+
 use bytes::Bytes;
 use halley_auth::{Ended, TOKEN_INVALID};
 use halley_env::Rng;
@@ -19,6 +21,31 @@ use crate::{
     answer::{Answer, whole},
     limits::RETRY_AFTER_SECONDS_MAX,
 };
+
+/// A time to wait, so that clients do not come back together.
+fn draw_wait(rng: &dyn Rng) -> Duration {
+    Duration::from_secs(1 + rng.below(RETRY_AFTER_SECONDS_MAX))
+}
+
+/// When to come again after a refusal that passes: `otherwise` where that is not known.
+fn retry_after(rejection: &Rejection, otherwise: impl FnOnce() -> Duration) -> Option<Duration> {
+    let passes = matches!(
+        status(rejection.code),
+        StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS
+    );
+    passes.then(|| rejection.retry_after.unwrap_or_else(otherwise))
+}
+
+/// Has refusals within an answer say what `Retry-After` would. One time is drawn for all, so that their events keep their order.
+pub(crate) fn advise_retry<'a>(
+    refusals: impl IntoIterator<Item = &'a mut Rejection>,
+    rng: &dyn Rng,
+) {
+    let drawn = LazyCell::new(|| draw_wait(rng));
+    for rejection in refusals {
+        rejection.retry_after = retry_after(rejection, || *drawn);
+    }
+}
 
 /// A request that is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,14 +106,8 @@ impl Reject {
         let content_type = HeaderValue::from_static("application/problem+json");
         let mut answer = whole(status, content_type, body);
         let headers = answer.headers_mut();
-        let known = self.rejection.retry_after;
-        let known = known.map(|left| left.as_secs_f64().ceil() as u64);
-        let passes = [
-            StatusCode::SERVICE_UNAVAILABLE,
-            StatusCode::TOO_MANY_REQUESTS,
-        ];
-        if passes.contains(&status) {
-            let seconds = known.unwrap_or_else(|| 1 + rng.below(RETRY_AFTER_SECONDS_MAX));
+        if let Some(wait) = retry_after(&self.rejection, || draw_wait(rng)) {
+            let seconds = wait.as_secs_f64().ceil() as u64;
             headers.insert(RETRY_AFTER, HeaderValue::from(seconds));
         }
         let allow = self.allow.as_deref().map(HeaderValue::from_str);

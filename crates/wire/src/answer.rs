@@ -181,20 +181,26 @@ pub fn result(form: &ResultForm) -> Vec<u8> {
             body.extend_from_slice(if *duplicate { b"true" } else { b"false" });
         }
         Err(rejection) => {
-            body.extend_from_slice(b",\"error\":{\"code\":");
-            json::string(&mut body, rejection.code.as_str());
-            body.extend_from_slice(b",\"detail\":");
-            json::string(&mut body, &rejection.detail);
-            if let Some(wait) = rejection.retry_after {
-                body.extend_from_slice(b",\"retry_ms\":");
-                let ms = u64::try_from(wait.as_micros().div_ceil(1_000));
-                json::number(&mut body, ms.unwrap_or(u64::MAX));
-            }
-            body.push(b'}');
+            body.push(b',');
+            error_member(rejection, &mut body);
         }
     }
     body.push(b'}');
     body
+}
+
+/// Appends `"error":{…}`.
+pub(crate) fn error_member(rejection: &Rejection, body: &mut Vec<u8>) {
+    body.extend_from_slice(b"\"error\":{\"code\":");
+    json::string(body, rejection.code.as_str());
+    body.extend_from_slice(b",\"detail\":");
+    json::string(body, &rejection.detail);
+    if let Some(wait) = rejection.retry_after {
+        body.extend_from_slice(b",\"retry_ms\":");
+        let ms = u64::try_from(wait.as_micros().div_ceil(1_000));
+        json::number(body, ms.unwrap_or(u64::MAX));
+    }
+    body.push(b'}');
 }
 
 /// The results of a batch, in order: an array of [`result`].

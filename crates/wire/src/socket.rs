@@ -260,16 +260,12 @@ pub fn published(id: Id, form: &ResultForm) -> Vec<u8> {
     out
 }
 
-/// `{"id":n,"error":{"code":…,"detail":…}}`, without `id` where none could be read.
+/// `{"id":n,"error":{"code":…,"detail":…}}`, without `id` where none could be read, and with `retry_ms` where that is known.
 #[must_use]
 pub fn refused(refused: &Refused) -> Vec<u8> {
-    let mut error = Vec::with_capacity(128);
-    framing::error_object(&refused.rejection, &mut error);
-    let Some(id) = refused.id else {
-        return error;
-    };
-    let mut out = answer(id, b",");
-    out.extend_from_slice(&error[1..]);
+    let mut out = refused.id.map_or_else(|| vec![b'{'], |id| answer(id, b","));
+    crate::answer::error_member(&refused.rejection, &mut out);
+    out.push(b'}');
     out
 }
 

@@ -20,7 +20,7 @@ use crate::{
     answer::{Answer, JSON, whole},
     front::{Front, NOTICE},
     meters,
-    reject::{Reject, rejection_of_publish},
+    reject::{Reject, advise_retry, rejection_of_publish},
 };
 
 mod fields;
@@ -121,7 +121,9 @@ async fn many(
 ) -> Result<Answer, Reject> {
     front.admit_publish()?;
     let items = names(body, &items).into_iter().zip(items).collect();
-    let forms = stored_all(front, who, items).await?;
+    let mut forms = stored_all(front, who, items).await?;
+    let refusals = forms.iter_mut().filter_map(|it| it.outcome.as_mut().err());
+    advise_retry(refusals, front.env().rng.as_ref());
     Ok(whole(StatusCode::OK, JSON, results(&forms)))
 }
 

@@ -101,6 +101,13 @@ async fn a_body_beyond_the_limit_is_refused_before_it_is_read() {
         (413, "payload_too_large"),
         "never ended, read so far"
     );
+    let problem = answer.json();
+    let words = problem["detail"].as_str().expect("a text").split(' ');
+    let numbers: Vec<u64> = words.filter_map(|word| word.parse().ok()).collect();
+    assert!(
+        matches!(numbers[..], [0x10_0001..=0x11_0000, 0x10_0000]),
+        "{problem}"
+    );
 }
 
 #[tokio::test]
@@ -368,6 +375,40 @@ async fn a_publisher_that_has_said_all_gets_its_answer_and_a_poll_that_has_is_go
         .await;
     poll.say_no_more().await;
     assert!(poll.closed().await, "nobody waits for it");
+}
+
+#[tokio::test]
+async fn events_of_a_batch_or_a_socket_are_told_when_to_come_back() {
+    let node = Node::without_leader(SHORT).await;
+    let batch = serde_json::json!([{"channel": "/a", "data": 1}, {"channel": "/a b", "data": 2}]);
+    let typed = "content-type: application/json\r\n";
+    let results = node
+        .post("/v1/publish", typed, &batch.to_string())
+        .await
+        .json();
+    let mut socket = Socket::open(&node, "/v1/ws").await;
+    let mut answers = Vec::new();
+    for index in 0..2 {
+        socket
+            .ask(serde_json::json!({"id": index + 1, "publish": batch[index]}))
+            .await;
+        answers.push(socket.told_of("id").await);
+    }
+    for told in [results, answers.into()] {
+        let (passes, stays) = (&told[0]["error"], &told[1]["error"]);
+        assert_eq!(passes["code"], "no_leader");
+        assert!(
+            matches!(passes["retry_ms"].as_u64(), Some(1_000..=5_000)),
+            "{told}"
+        );
+        assert_eq!(stays["code"], "channel_invalid");
+        assert!(stays["retry_ms"].is_null(), "{told}");
+    }
+    let event = |number| serde_json::json!({"channel": format!("/{number}"), "data": 1});
+    let many: serde_json::Value = (0..20).map(event).collect();
+    let answer = node.post("/v1/publish", typed, &many.to_string()).await;
+    let wait = |index: usize| answer.json()[index]["error"]["retry_ms"].as_u64();
+    assert!(wait(0).is_some() && (1..20).all(|index| wait(index) == wait(0)));
 }
 
 #[tokio::test]

@@ -12,7 +12,12 @@ use halley_wire::{
 };
 
 use super::waiting::Waiting;
-use crate::{endpoint::publish, front::Front, meters, reject::Reject};
+use crate::{
+    endpoint::publish,
+    front::Front,
+    meters,
+    reject::{Reject, advise_retry},
+};
 
 /// Publishes that wait, and the one that is under way.
 pub(super) struct Publishing {
@@ -67,9 +72,14 @@ impl Publishing {
             };
             let front = Arc::clone(&self.front);
             self.under_way = Some(Box::pin(async move {
+                let rng = front.env().rng.as_ref();
                 match publish::stored(&front, &who, form).await {
-                    Ok(form) => socket::published(id, &form),
-                    Err(Reject { rejection, .. }) => {
+                    Ok(mut form) => {
+                        advise_retry(form.outcome.as_mut().err(), rng);
+                        socket::published(id, &form)
+                    }
+                    Err(Reject { mut rejection, .. }) => {
+                        advise_retry([&mut rejection], rng);
                         meters::note_limit(&rejection);
                         let id = Some(id);
                         socket::refused(&Refused { id, rejection })
