@@ -9,6 +9,7 @@ mod descriptors;
 mod disk;
 mod file_systems;
 mod gate;
+mod joined_writes;
 mod memory_disk;
 mod names;
 mod rng;
@@ -26,6 +27,7 @@ pub use descriptors::{
 };
 pub use disk::{Disk, DiskFile, DiskLock, Space, is_full};
 pub use gate::{Gate, Gated, behind, passed};
+pub use joined_writes::JoinedWrites;
 pub use memory_disk::MemoryDisk;
 pub use names::Names;
 pub use rng::{Rng, SystemRng};

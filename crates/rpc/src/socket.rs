@@ -8,7 +8,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use halley_env::BoxFuture;
+use halley_env::{BoxFuture, JoinedWrites};
 use halley_net::{Line, Seat};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -23,7 +23,7 @@ use crate::{
 
 /// A connection until `cut` completes, a broken one from then on.
 pub(crate) struct Socket {
-    line: Line,
+    line: JoinedWrites<Line>,
     cut: BoxFuture<'static, ()>,
     is_cut: bool,
     /// Its place among the connections of its listener.
@@ -40,7 +40,7 @@ impl Socket {
         cut: BoxFuture<'static, ()>,
     ) -> Self {
         Self {
-            line,
+            line: JoinedWrites::new(line),
             cut,
             is_cut: false,
             _place: place,
@@ -70,6 +70,18 @@ impl Socket {
         }
         self.is_cut
     }
+
+    /// `polled`, which waits for the other side only until it is cut.
+    fn until_cut(
+        &mut self,
+        polled: Poll<io::Result<()>>,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        match polled {
+            Poll::Pending if self.poll_cut(context) => Poll::Ready(Err(aborted())),
+            polled => polled,
+        }
+    }
 }
 
 fn aborted() -> io::Error {
@@ -86,7 +98,7 @@ impl Connected for Socket {
     type ConnectInfo = TcpConnectInfo;
 
     fn connect_info(&self) -> TcpConnectInfo {
-        self.line.tcp().connect_info()
+        self.line.get_ref().tcp().connect_info()
     }
 }
 
@@ -137,10 +149,46 @@ impl AsyncWrite for Socket {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.line).poll_flush(context)
+        let flushed = Pin::new(&mut self.line).poll_flush(context);
+        self.until_cut(flushed, context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.line).poll_shutdown(context)
+        let ended = Pin::new(&mut self.line).poll_shutdown(context);
+        self.until_cut(ended, context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+    use halley_net::Seats;
+    use tokio::{
+        io::AsyncWriteExt as _,
+        net::{TcpListener, TcpStream},
+        sync::oneshot,
+    };
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_cut_ends_the_wait_for_a_client_that_reads_nothing() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let _client = TcpStream::connect(listener.local_addr().unwrap()).await;
+        let line = Line::plain(listener.accept().await.unwrap().0);
+        let (cutter, cut) = oneshot::channel::<()>();
+        let mut socket = Socket::new(line, (Seats::new(1).take(), None), cut.map(drop).boxed());
+        while let Some(written) = socket.write(&[0; 1_000]).now_or_never() {
+            written.unwrap();
+        }
+        assert!(socket.flush().now_or_never().is_none());
+        drop(cutter);
+        for ended in [
+            socket.flush().now_or_never(),
+            socket.shutdown().now_or_never(),
+        ] {
+            let error = ended.expect("it waits no more").unwrap_err();
+            assert_eq!(error.kind(), io::ErrorKind::ConnectionAborted);
+        }
     }
 }

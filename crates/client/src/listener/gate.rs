@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use halley_env::JoinedWrites;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     time::{Sleep, sleep},
@@ -31,7 +32,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// One connection.
 pub(crate) struct Gate {
-    stream: Box<dyn Stream>,
+    stream: JoinedWrites<Box<dyn Stream>>,
     listener: Listener,
     /// Calls that were given up before; one more, and something may wait here of which it was said that it was never sent.
     given_up: u64,
@@ -59,7 +60,7 @@ impl Gate {
     /// A closed one; its listener has `within` to begin.
     pub(super) fn new(stream: Box<dyn Stream>, listener: Listener, within: Duration) -> Self {
         Self {
-            stream,
+            stream: JoinedWrites::new(stream),
             given_up: listener.given_up(),
             listener,
             is_open: false,
@@ -158,7 +159,8 @@ impl AsyncWrite for Gate {
             this.waits = Some(context.waker().clone());
             return this.poll_late(context);
         }
-        let written = ready!(Pin::new(&mut this.stream).poll_write(context, &bytes[..room]));
+        // Not joined, so that a failure shows here.
+        let written = ready!(Pin::new(this.stream.get_mut()).poll_write(context, &bytes[..room]));
         let Ok(written) = written else {
             // What the listener said before it hung up is still to be read, and says more.
             this.waits = Some(context.waker().clone());
