@@ -54,6 +54,8 @@ const _: () = {
     let smallest = 14;
     assert!(WINDOW_BYTES / smallest * (256 - smallest) <= CONNECTION_WINDOW_BYTES / 2);
 };
+/// Bytes of one HTTP/2 frame to the peer listener. Each frame is a write of its own, and a heartbeat waits for the one that has begun.
+pub(crate) const PEER_HTTP2_FRAME_BYTES_MAX: u32 = 64 * 1024;
 /// HTTP/2 window of one stream between nodes, in bytes.
 pub(crate) const PEER_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// HTTP/2 window of one connection between nodes, in bytes. An edge reads no shard on until it has heard of what was revoked, by

@@ -112,6 +112,7 @@ fn builder() -> Server {
     Server::builder()
         .initial_stream_window_size(limits::PEER_WINDOW_BYTES)
         .initial_connection_window_size(limits::PEER_CONNECTION_WINDOW_BYTES)
+        .max_frame_size(limits::PEER_HTTP2_FRAME_BYTES_MAX)
         .max_concurrent_streams(limits::STREAMS_MAX)
         .http2_keepalive_interval(Some(limits::PEER_KEEP_ALIVE_EVERY))
         .http2_keepalive_timeout(Some(limits::PEER_KEEP_ALIVE_WITHIN))
