@@ -47,7 +47,7 @@ impl Group {
             let form = answer.ok().map(AppendedForm::from);
             let form = form.map(|form| form.by(process, machine.is_read()));
             // Mostly of a message that only told what is committed.
-            let is_news = !only_news || *said != form;
+            let is_news = !only_news || form.is_some_and(|form| form.is_news_after(*said));
             *said = form;
             std::future::ready(form.map(|form| is_news.then(|| message::encode(&form))))
         });

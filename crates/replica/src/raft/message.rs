@@ -245,6 +245,18 @@ impl AppendedForm {
         }
     }
 
+    /// Whether the leader must hear this after the answer `before` it. That readers have gone can wait for the next entry: a
+    /// publisher at a follower counts as one from each publish to its answer.
+    pub(crate) fn is_news_after(self, before: Option<Self>) -> bool {
+        before.is_none_or(|before| {
+            let is_unread = before.is_unread || self.is_unread;
+            self != Self {
+                is_unread,
+                ..before
+            }
+        })
+    }
+
     /// The place up to which the follower has everything, where it says so.
     pub(crate) fn acknowledged(&self) -> Option<PlaceForm> {
         self.matched
@@ -401,6 +413,28 @@ impl From<SnapshotForm> for SnapshotMeta {
                 form.membership_at.map(Into::into),
                 form.membership.into(),
             ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::vote::RaftLeaderId as _;
+
+    use super::*;
+
+    #[test]
+    fn entries_and_readers_who_come_are_news_and_readers_who_go_are_not() {
+        let answer = |index, is_read| {
+            let matched: StreamAppended = Ok(Some(LogId::new(LeaderId::new(1, 1), index)));
+            AppendedForm::from(matched).by(Process(1), is_read)
+        };
+        for (was_read, is_read) in [(false, false), (false, true), (true, false), (true, true)] {
+            let before = Some(answer(7, was_read));
+            let have_come = is_read && !was_read;
+            assert_eq!(answer(7, is_read).is_news_after(before), have_come);
+            assert!(answer(8, is_read).is_news_after(before));
+            assert!(answer(7, is_read).is_news_after(None));
         }
     }
 }
