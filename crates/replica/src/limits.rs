@@ -12,8 +12,9 @@ pub(crate) const APPEND_ENTRIES_MAX: u64 = 256;
 pub(crate) const PACK_PUBLISHES_MAX: usize = 512;
 /// Publishes that wait for which another entry is proposed beside one in flight.
 pub(crate) const PACK_PUBLISHES_WORTH: usize = 64;
-/// How long an entry waits for publishers who were just answered.
-pub(crate) const RETURN_WITHIN: Duration = Duration::from_millis(1);
+/// How long an entry may wait for publishers who were just answered, where entries are quick and where they are slow.
+pub(crate) const RETURN_WITHIN_MIN: Duration = Duration::from_millis(1);
+pub(crate) const RETURN_WITHIN_MAX: Duration = Duration::from_millis(2);
 /// Bytes packed into one entry, unless one command alone is larger.
 pub(crate) const PACK_BYTES_MAX: usize = 256 * 1024;
 /// Entries of one shard proposed and not yet answered.

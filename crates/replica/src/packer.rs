@@ -14,6 +14,7 @@ use std::{
         Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -248,15 +249,16 @@ impl Packer {
         }
     }
 
-    /// Waits until another entry may be worth it.
-    async fn wait(&self, clock: &dyn Clock) {
+    /// Waits until another entry may be worth it; the last one was `proposed` then.
+    async fn wait(&self, clock: &dyn Clock, proposed: Duration) {
         if !self.queue().returning.are_awaited() {
             return self.filled.notified().await;
         }
+        let within = returning::within(clock.monotonic().saturating_sub(proposed));
         tokio::select! {
             biased;
             () = self.filled.notified() => {}
-            () = clock.sleep(limits::RETURN_WITHIN) => self.queue().returning.stay_away(),
+            () = clock.sleep(within) => self.queue().returning.stay_away(),
         }
     }
 
@@ -264,10 +266,11 @@ impl Packer {
     pub(crate) async fn run(self: Arc<Self>, group: Arc<Group>, time: ShardTime) {
         let failed = metrics::counter!("halley_raft_proposals_failed_total", "group" => group.name().to_owned());
         let clock = Arc::clone(group.clock());
+        let mut proposed = clock.monotonic();
         loop {
             let packed = self.take();
             if packed.is_empty() {
-                self.wait(clock.as_ref()).await;
+                self.wait(clock.as_ref(), proposed).await;
                 continue;
             }
             let flying = Flying {
@@ -277,6 +280,7 @@ impl Packer {
                 packer: Arc::clone(&self),
                 failed: failed.clone(),
             };
+            proposed = clock.monotonic();
             propose(flying, &group, &time).await;
             self.tell_more(&self.queue());
         }
@@ -386,6 +390,23 @@ mod tests {
         assert!(take(1).is_empty());
         assert_eq!(take(0).len(), 3);
         assert!(take(0).is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn publishers_have_longer_to_come_back_where_entries_are_slow() {
+        let clock = halley_env::SystemClock::new();
+        for (entry_ms, waited_ms) in [(0, 1), (1, 2), (50, 2)] {
+            let packer = Packer::new(Arc::default());
+            let proposed = clock.monotonic();
+            tokio::time::advance(Duration::from_millis(entry_ms)).await;
+            packer.queue().returning.answered(16, 0);
+            packer.push_own(&Command::Tick);
+            assert!(packer.take().is_empty());
+            packer.wait(&clock, proposed).await;
+            let both = Duration::from_millis(entry_ms + waited_ms);
+            assert_eq!(clock.monotonic(), proposed + both);
+            assert_eq!(packer.take().len(), 1);
+        }
     }
 
     #[test]

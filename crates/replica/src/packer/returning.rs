@@ -3,6 +3,10 @@
 //!
 //! Invariant: nobody is waited for who was not seen to come back, but for a trial now and then.
 
+use std::time::Duration;
+
+use crate::limits;
+
 /// Fewer are not waited for.
 const FEW: usize = 4;
 /// One in so many may be slow: the next entry takes it along.
@@ -11,6 +15,12 @@ const SLOW: usize = 8;
 const TRUST_MAX: u32 = 4;
 /// After so many entries they are tried again.
 const TRIAL_EVERY: u32 = 256;
+
+/// How long they are waited for after an entry that `took` so long. Their way through a follower and back has four messages, an
+/// entry's has two, and a busy machine slows both.
+pub(super) fn within(took: Duration) -> Duration {
+    (took * 2).clamp(limits::RETURN_WITHIN_MIN, limits::RETURN_WITHIN_MAX)
+}
 
 /// Who is expected back.
 #[derive(Debug)]
