@@ -1,7 +1,8 @@
 //! The writes of an HTTP/2 connection, joined. Its streams are tasks, and tokio runs the connection right after each of them: so
 //! each small message would be a system call here, and wake a thread there.
 //!
-//! Invariant: bytes leave in their order, and wait only for the tasks of this thread that can run, never for a timer or the other side.
+//! Invariant: bytes leave once and in their order. They wait until their thread next looks at the network, as bytes that come in do:
+//! when it has no task to run, and after some dozens of them.
 
 use std::{
     fmt,
@@ -38,6 +39,8 @@ pub struct JoinedWrites<S: AsyncWrite + Unpin> {
     pause: Option<Pause>,
     /// Writes since two were joined last.
     lone_writes: u64,
+    /// Nothing is written after it: TLS may have taken the bytes of a write that failed.
+    failure: Option<io::Error>,
 }
 
 /// Lasts until the other tasks have run, however often its own is woken meanwhile.
@@ -88,6 +91,7 @@ impl<S: AsyncWrite + Unpin> JoinedWrites<S> {
             written: 0,
             pause: None,
             lone_writes: 0,
+            failure: None,
         }
     }
 
@@ -108,16 +112,24 @@ impl<S: AsyncWrite + Unpin> JoinedWrites<S> {
     /// Writes all that waits.
     fn poll_write_waiting(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.pause = None;
-        while self.written < self.waiting.len() {
+        while self.failure.is_none() && self.written < self.waiting.len() {
             let rest = &self.waiting[self.written..];
-            match ready!(Pin::new(&mut self.stream).poll_write(context, rest))? {
-                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                count => self.written += count,
+            match ready!(Pin::new(&mut self.stream).poll_write(context, rest)) {
+                Ok(0) => self.failure = Some(io::ErrorKind::WriteZero.into()),
+                Ok(count) => self.written += count,
+                Err(error) => self.failure = Some(error),
             }
         }
         // A quiet connection keeps no buffer.
         (self.waiting, self.written) = (Vec::new(), 0);
-        Poll::Ready(Ok(()))
+        Poll::Ready(self.check())
+    }
+
+    fn check(&self) -> io::Result<()> {
+        match &self.failure {
+            Some(error) => Err(io::Error::new(error.kind(), error.to_string())),
+            None => Ok(()),
+        }
     }
 }
 
@@ -135,6 +147,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for JoinedWrites<S> {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.check()?;
         let count: usize = slices.iter().map(|slice| slice.len()).sum();
         if self.waiting.len() + count > JOINED_BYTES_MAX {
             ready!(self.poll_write_waiting(context))?;
@@ -180,9 +193,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for JoinedWrites<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if !self.waiting.is_empty() {
-            // What the other side said before it hung up is still to be read. The next flush fails too.
-            let _told_by_the_next_flush = self.as_mut().poll_flush(context);
+        if !self.waiting.is_empty()
+            && let Poll::Ready(Err(error)) = self.as_mut().poll_flush(context)
+        {
+            // What the other side said before it hung up is still to be read.
+            self.failure = Some(error);
         }
         Pin::new(&mut self.stream).poll_read(context, buffer)
     }

@@ -167,6 +167,7 @@ mod tests {
         io::AsyncWriteExt as _,
         net::{TcpListener, TcpStream},
         sync::oneshot,
+        task::unconstrained,
     };
 
     use super::*;
@@ -178,7 +179,7 @@ mod tests {
         let line = Line::plain(listener.accept().await.unwrap().0);
         let (cutter, cut) = oneshot::channel::<()>();
         let mut socket = Socket::new(line, (Seats::new(1).take(), None), cut.map(drop).boxed());
-        while let Some(written) = socket.write(&[0; 1_000]).now_or_never() {
+        while let Some(written) = unconstrained(socket.write(&[0; 1_000])).now_or_never() {
             written.unwrap();
         }
         assert!(socket.flush().now_or_never().is_none());

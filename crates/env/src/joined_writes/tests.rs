@@ -145,3 +145,18 @@ async fn a_failed_write_hides_nothing_that_came_and_fails_the_flush() {
     let failed = joined.flush().await.unwrap_err();
     assert_eq!(failed.kind(), io::ErrorKind::BrokenPipe);
 }
+
+#[tokio::test]
+async fn nothing_is_written_after_a_failure() {
+    let (near, _) = duplex(8);
+    let mut joined = JoinedWrites::new(near);
+    joined.write_u8(1).await.unwrap();
+    yield_now().await;
+    assert_eq!(joined.read(&mut [0]).await.unwrap(), 0);
+    // The stream would take bytes again.
+    let (near, mut far) = duplex(8);
+    *joined.get_mut() = near;
+    assert!(joined.flush().await.is_err() && joined.write_u8(2).await.is_err());
+    drop(joined);
+    assert_eq!(far.read(&mut [0]).await.unwrap(), 0);
+}
