@@ -77,7 +77,7 @@ pub(crate) enum ComposeError {
         reason: TlsError,
     },
     /// The machine has no thread left.
-    #[error("no thread for replication: {0}")]
+    #[error("no thread for replication or gRPC: {0}")]
     Threads(io::Error),
     /// The disk cannot be used.
     #[error(transparent)]
@@ -100,6 +100,8 @@ pub(crate) struct Node {
     /// Keeps keys from elsewhere and revocations up to date.
     rights: Upkeep,
     listeners: Vec<(&'static str, SocketAddr)>,
+    /// An edge has none: its way to the replicas is on the threads for browsers.
+    _grpc_threads: Option<Threads>,
 }
 
 /// The log, as the one who ends it knows it.
@@ -205,7 +207,7 @@ async fn replica(
         reading,
         catalogue: true,
     };
-    let threads = Threads::start().map_err(ComposeError::Threads)?;
+    let threads = Threads::for_replication().map_err(ComposeError::Threads)?;
     let (tls, env) = (tls.cloned(), threads.env(env));
     let started: Arc<OnceLock<Weak<Replica>>> = Arc::default();
     let known = Arc::clone(&started);
@@ -303,14 +305,11 @@ impl Node {
         let publisher = Publisher::new(log.seam(), env.clone()).within(quotas);
         let (said, admin) = (publisher.clone(), Some(log.admin(settings)));
         let (of_grpc, of_http) = (bound.grpc.2, bound.http.2);
-        let grpc = GrpcServer::start(
-            of_grpc,
-            hub.clone(),
-            said,
-            admin,
-            for_back_ends,
-            env.clone(),
-        );
+        let threads = settings.replica.as_ref().map(|_| Threads::for_grpc(env));
+        let threads = threads.transpose().map_err(ComposeError::Threads)?;
+        let grpc = serve_on(threads.as_ref(), of_grpc, env, |listener, env| {
+            GrpcServer::start(listener, hub.clone(), said, admin, for_back_ends, env)
+        })?;
         let http = HttpServer::start(of_http, hub.clone(), publisher, for_browsers, env.clone());
         view.started();
         Ok(Self {
@@ -325,6 +324,7 @@ impl Node {
             certificates: renewals.keep(env),
             rights,
             listeners,
+            _grpc_threads: threads,
         })
     }
 
@@ -376,10 +376,25 @@ fn peer(
         OwnLog::Replica(_, threads) => Some(threads),
         OwnLog::Remote(_) => None,
     };
-    let env = threads.map_or_else(|| env.clone(), |threads| threads.env(env));
-    let _entered = threads.map(Threads::enter);
-    PeerServer::start(listener.2, log.seam(), log.answering(), config, env)
-        .map_err(|reason| of_tls("peer", reason))
+    let started = serve_on(threads, listener.2, env, |listener, env| {
+        PeerServer::start(listener, log.seam(), log.answering(), config, env)
+    })?;
+    started.map_err(|reason| of_tls("peer", reason))
+}
+
+/// The server that `start` makes of `listener`: on `threads`, or else on those for browsers.
+fn serve_on<S>(
+    threads: Option<&Threads>,
+    listener: TcpListener,
+    env: &Env,
+    start: impl FnOnce(TcpListener, Env) -> S,
+) -> Result<S, ComposeError> {
+    let Some(threads) = threads else {
+        return Ok(start(listener, env.clone()));
+    };
+    let listener = threads.take_over(listener).map_err(ComposeError::Threads)?;
+    let _entered = threads.enter();
+    Ok(start(listener, threads.env(env)))
 }
 
 /// The listeners of a node beside that of the platform, open and not served yet.

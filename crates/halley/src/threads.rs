@@ -1,30 +1,62 @@
-//! The threads of replication: what replicas say to each other never waits for this node's clients, and goes from task to
-//! task without waking another thread.
+//! Threads that a replica keeps apart from those for browsers: some for replication, some for the gRPC listener. What replicas say to
+//! each other waits for no client, and a back end's publish for no browser.
 //!
-//! Invariant: replication's tasks, its connections among them, run here, whoever starts them.
+//! Invariant: the tasks of each, its connections among them, run on its threads, whoever starts them.
 
-use std::{io, sync::Arc};
+use std::{io, sync::Arc, time::Duration};
 
-use halley_env::{BoxFuture, Env, Spawn, Step, Task, TokioSpawn, Worker};
-use tokio::runtime::{Builder, EnterGuard, Handle, Runtime};
+use halley_env::{BoxFuture, Clock, Env, Spawn, Step, Task, TokioSpawn, Worker};
+use halley_log::limits::ATTEMPT_MAX;
+use tokio::{
+    net::TcpListener,
+    runtime::{Builder, EnterGuard, Handle, Runtime},
+};
 
-/// Cores of the machine for one such thread; there is one at least.
+/// Cores of the machine for one thread of replication; there is one at least.
 const CORES_EACH: usize = 4;
+
+fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+fn replication_threads(cores: usize) -> usize {
+    (cores / CORES_EACH).max(1)
+}
+
+/// One for each core that replication leaves: the two work at the same moments.
+fn grpc_threads(cores: usize) -> usize {
+    (cores - replication_threads(cores)).max(1)
+}
 
 /// The threads. Dropping this cuts off what runs on them.
 #[derive(Debug)]
 pub(crate) struct Threads(Option<Runtime>);
 
 impl Threads {
-    /// Starts them.
+    /// Starts those of replication.
     ///
     /// # Errors
     /// What the operating system says.
-    pub(crate) fn start() -> io::Result<Self> {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    pub(crate) fn for_replication() -> io::Result<Self> {
+        Self::start("replica", replication_threads(cores()))
+    }
+
+    /// Starts those of the gRPC listener.
+    ///
+    /// # Errors
+    /// What the operating system says.
+    pub(crate) fn for_grpc(env: &Env) -> io::Result<Self> {
+        let threads = Self::start("grpc", grpc_threads(cores()))?;
+        let ticking = keep_a_timer(Arc::clone(&env.clock), ATTEMPT_MAX / 2);
+        // It ends with the threads.
+        threads.runtime().spawn(ticking);
+        Ok(threads)
+    }
+
+    fn start(name: &str, count: usize) -> io::Result<Self> {
         let runtime = Builder::new_multi_thread()
-            .worker_threads((cores / CORES_EACH).max(1))
-            .thread_name("replica")
+            .worker_threads(count)
+            .thread_name(name)
             .enable_all()
             .build()?;
         Ok(Self(Some(runtime)))
@@ -47,6 +79,15 @@ impl Threads {
         self.runtime().enter()
     }
 
+    /// `listener`, watched for connections by these threads, and no longer by those that opened it.
+    ///
+    /// # Errors
+    /// What the operating system says.
+    pub(crate) fn take_over(&self, listener: TcpListener) -> io::Result<TcpListener> {
+        let _entered = self.enter();
+        TcpListener::from_std(listener.into_std()?)
+    }
+
     /// Does `work` here.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
@@ -54,6 +95,14 @@ impl Threads {
     ) -> T {
         let working = self.runtime().spawn(work);
         working.await.expect("the work does not panic")
+    }
+}
+
+/// Keeps a timer that is due `within` this time. Every publish sets a later one, and tokio makes a system call for each timer that
+/// is due before all that it waits for.
+async fn keep_a_timer(clock: Arc<dyn Clock>, within: Duration) {
+    loop {
+        clock.sleep(within).await;
     }
 }
 
@@ -99,9 +148,15 @@ impl Drop for Threads {
 mod tests {
     use super::*;
 
+    #[test]
+    fn replication_and_grpc_divide_the_cores() {
+        let of = |cores| (replication_threads(cores), grpc_threads(cores));
+        assert_eq!([1, 2, 4, 16].map(of), [(1, 1), (1, 1), (1, 3), (4, 12)]);
+    }
+
     #[tokio::test]
     async fn its_tasks_run_there_wherever_they_are_started() {
-        let threads = Threads::start().expect("a thread");
+        let threads = Threads::for_replication().expect("a thread");
         let there = threads.run(async { Handle::current().id() }).await;
         assert_ne!(there, Handle::current().id());
         let (done, ran) = tokio::sync::oneshot::channel();

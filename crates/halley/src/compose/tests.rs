@@ -1,10 +1,11 @@
-//! A node whose disk takes its time.
+//! A node whose disk takes its time, or whose threads for browsers do.
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Condvar, Mutex},
+    sync::{Condvar, LazyLock, Mutex},
 };
 
+use halley_client::{Client, ClientConfig, Publish};
 use halley_env::{DiskFile, DiskLock, Space, SystemDisk};
 
 use super::*;
@@ -12,6 +13,9 @@ use crate::{
     probe::{self, Answer},
     settings::{self, Flags},
 };
+
+/// A process has one recorder.
+static METRICS: LazyLock<MetricsHandle> = LazyLock::new(halley_ops::install_metrics);
 
 /// The machine's, once it is let go.
 #[derive(Debug, Default)]
@@ -83,12 +87,8 @@ async fn until(ops: SocketAddr, is_so: impl Fn(&Answer) -> bool) {
     asked.expect("it says so in time");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_is_alive_while_its_disk_is_opened() {
-    let data = std::env::temp_dir().join(format!("halley-stuck-{}", std::process::id()));
-    let free = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let ops = free.local_addr().expect("it is bound");
-    drop(free);
+/// A cluster of one replica.
+async fn start(data: PathBuf, ops: SocketAddr, disk: Arc<dyn Disk>) -> Result<Node, ComposeError> {
     let flags = [
         format!("--data-directory={}", data.display()),
         format!("--listen-ops={ops}"),
@@ -100,15 +100,20 @@ async fn a_node_is_alive_while_its_disk_is_opened() {
     ];
     let flags = flags.each_ref().map(String::as_str);
     let settings = settings::load(None, [], &Flags::of(&flags)).expect("they are valid");
-    let (disk, env) = (Arc::new(Stuck::default()), Env::system());
+    let env = Env::system();
     let exits = Exits::open(None, Arc::new(SystemDisk), Arc::clone(&env.clock));
     let shares = Shares::again(&settings);
-    let metrics = halley_ops::install_metrics();
-    let held: Arc<dyn Disk> = disk.clone();
-    let starting =
-        tokio::spawn(
-            async move { Node::start(&settings, shares, exits, held, metrics, &env).await },
-        );
+    Node::start(&settings, shares, exits, disk, METRICS.clone(), &env).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_is_alive_while_its_disk_is_opened() {
+    let data = std::env::temp_dir().join(format!("halley-stuck-{}", std::process::id()));
+    let free = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let ops = free.local_addr().expect("it is bound");
+    drop(free);
+    let disk = Arc::new(Stuck::default());
+    let starting = tokio::spawn(start(data.clone(), ops, disk.clone()));
     let opening = |answer: &Answer| {
         answer.status == 503 && answer.body.contains("log: the disk is being opened")
     };
@@ -123,6 +128,33 @@ async fn a_node_is_alive_while_its_disk_is_opened() {
     until(ops, |answer| answer.status == 200).await;
     node.drain(Duration::from_secs(1)).await;
     std::fs::remove_dir_all(data).expect("it is ours");
+}
+
+#[tokio::test]
+async fn a_back_end_publishes_while_the_threads_for_browsers_are_busy() {
+    let data = std::env::temp_dir().join(format!("halley-busy-{}", std::process::id()));
+    let any = SocketAddr::from(([127, 0, 0, 1], 0));
+    let node = start(data.clone(), any, Arc::new(SystemDisk)).await;
+    let node = node.expect("it starts");
+    let ops = node.listeners().iter().find(|(name, _)| *name == "ops");
+    until(ops.expect("it has one").1, |answer| answer.status == 200).await;
+    let grpc = [node.grpc.address().to_string()];
+    let publishing = async {
+        let client = Client::with_config(grpc, ClientConfig::default(), Env::system());
+        let client = client.expect("an address");
+        let called = client.publish(Publish::json("/a", "1")).await;
+        let called = called.expect("a call is answered");
+        let stream = client.publish_stream();
+        let receipt = stream.send(Publish::json("/a", "2")).await.expect("taken");
+        let streamed = receipt.await.expect("a stream is answered");
+        assert_eq!(streamed.offset, called.offset + 1);
+    };
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    // This thread is the node's only one for browsers.
+    let published = std::thread::spawn(move || runtime.block_on(publishing)).join();
+    node.drain(Duration::from_secs(1)).await;
+    std::fs::remove_dir_all(data).expect("it is ours");
+    published.expect("both are stored");
 }
 
 #[tokio::test]
