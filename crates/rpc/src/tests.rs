@@ -7,6 +7,7 @@ mod follow;
 mod held_back;
 mod hooks;
 mod identity;
+mod joined;
 mod listener;
 mod packets;
 mod peers;
