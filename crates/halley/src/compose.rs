@@ -76,8 +76,8 @@ pub(crate) enum ComposeError {
         /// What is wrong.
         reason: TlsError,
     },
-    /// The machine has no thread left.
-    #[error("no thread for replication or gRPC: {0}")]
+    /// The machine has no thread left, or nothing to watch sockets with.
+    #[error("the threads for replication or gRPC cannot be set up: {0}")]
     Threads(io::Error),
     /// The disk cannot be used.
     #[error(transparent)]

@@ -1,5 +1,5 @@
 //! Threads that a replica keeps apart from those for browsers: some for replication, some for the gRPC listener. What replicas say to
-//! each other waits for no client, and a back end's publish for no browser.
+//! each other waits for no client, and a back end's publish for no browser, unless the hook is asked about it: its connections serve both.
 //!
 //! Invariant: the tasks of each, its connections among them, run on its threads, whoever starts them.
 

@@ -6,6 +6,7 @@ mod history;
 mod publish;
 mod publish_stream;
 mod subscribe;
+mod waves;
 
 use std::time::Duration;
 
@@ -22,6 +23,7 @@ use tonic::{
     codegen::http::{HeaderMap, HeaderValue},
 };
 
+use self::waves::Waves;
 use crate::{
     GrpcConfig,
     caller::caller,
@@ -38,6 +40,7 @@ pub(crate) struct Broker {
     config: Arc<GrpcConfig>,
     env: Env,
     refuser: Refuser,
+    waves: Arc<Waves>,
 }
 
 impl Broker {
@@ -47,6 +50,7 @@ impl Broker {
             hub,
             publisher,
             config: Arc::new(config),
+            waves: Arc::new(Waves::start(&env)),
             env,
             refuser,
         }

@@ -40,6 +40,8 @@ pub(crate) const TAKE_SCANNED: usize = 4_096;
 pub(crate) const HISTORY_SCANNED: usize = 1_000_000;
 /// Streams of one connection.
 pub(crate) const STREAMS_MAX: u32 = 4_096;
+/// Subscribers that are woken at a time. With their connections they must be fewer than the 61 tasks after which tokio lets the next wave come.
+pub(crate) const WAVE_SUBSCRIBERS: usize = 16;
 /// Streams of a member that it has given up and this node has not looked at yet, before the connection is ended.
 pub(crate) const RESETS_MAX: usize = 1_024;
 /// HTTP/2 window of one stream on the public listener, in bytes.

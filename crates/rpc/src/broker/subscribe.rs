@@ -1,6 +1,6 @@
 //! `Subscribe`: a subscription of the hub as a stream of messages. A reader that does not read is not asked.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};
@@ -11,7 +11,10 @@ use halley_shard::{Budget, Retained, Since};
 use halley_wire::{Code, Rejection, cursor, request};
 use tonic::Status;
 
-use super::{Broker, forms};
+use super::{
+    Broker, forms,
+    waves::{Audience, Waves},
+};
 use crate::{
     limits,
     proto::v1::{self, subscribe_response::Delivery as Message},
@@ -43,6 +46,7 @@ pub(super) async fn deliveries(
     };
     let access = &broker.config.access;
     let lease = access.subscribe(&who.caller, &interests).await?;
+    let audience = Audience::of(&asked.channels);
     let asked = SubscribeRequest {
         interests,
         since,
@@ -64,6 +68,8 @@ pub(super) async fn deliveries(
         every: broker.config.progress_every,
         env: broker.env.clone(),
         refuser: broker.refuser.clone(),
+        waves: Arc::clone(&broker.waves),
+        audience,
         old_from,
         over: lease.map(|lease| Box::pin(lease.over()) as _),
     };
@@ -87,6 +93,8 @@ struct Reading {
     every: Duration,
     env: Env,
     refuser: Refuser,
+    waves: Arc<Waves>,
+    audience: Audience,
     /// When it should end because of its age, on the monotonic clock.
     old_from: Option<Duration>,
     /// Completes when it is not allowed any more.
@@ -117,7 +125,7 @@ impl Reading {
                     self.subscription = None;
                     return Some(Ok(last));
                 }
-                taken = subscription.next(BUDGET) => taken,
+                taken = self.waves.in_turn(self.audience, subscription.next(BUDGET)) => taken,
                 () = self.env.clock.sleep(self.every) => {
                     return Some(Ok(progress(subscription)));
                 }
