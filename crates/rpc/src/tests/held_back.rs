@@ -1,4 +1,4 @@
-//! A stream of publishes whose shard stores nothing yet: what its client sends meanwhile waits, and nobody else does.
+//! A stream of publishes whose shard stores nothing yet, or has no room for a moment: what its client sends meanwhile waits, and nobody else does.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -17,6 +17,10 @@ use crate::limits::STREAM_IN_FLIGHT_MAX;
 struct Reluctant {
     log: Arc<MemoryLog>,
     room: Semaphore,
+    /// Commands so far.
+    asked: AtomicU64,
+    /// The one that it refuses for want of room.
+    full_at: Option<u64>,
 }
 
 impl ShardLog for Reluctant {
@@ -36,6 +40,17 @@ impl ShardLog for Reluctant {
     ) -> BoxFuture<'_, Result<Reply, LogError>> {
         Box::pin(async move {
             let _room = self.room.acquire().await.expect("it is never closed");
+            if Some(self.asked.fetch_add(1, Relaxed)) == self.full_at {
+                return Err(LogError::Overloaded {
+                    what: "proposals",
+                    value: 1,
+                    limit: 1,
+                });
+            }
+            if self.full_at.is_some() {
+                // Slower than its client, as whoever is full.
+                tokio::task::yield_now().await;
+            }
             self.log.submit(shard, command, deadline).await
         })
     }
@@ -70,6 +85,8 @@ async fn small_publishes_that_wait_to_be_read_do_not_end_their_connection() {
     let reluctant = Arc::new(Reluctant {
         log: Arc::clone(&log),
         room: Semaphore::new(0),
+        asked: AtomicU64::new(0),
+        full_at: None,
     });
     let node = Node::over(reluctant.clone(), log, GrpcConfig::default()).await;
     let mut client = node.client.clone();
@@ -107,4 +124,42 @@ async fn small_publishes_that_wait_to_be_read_do_not_end_their_connection() {
     let end = within("the end", answers.message()).await;
     assert!(end.expect("a proper end").is_none());
     node.stop().await;
+}
+
+#[tokio::test]
+async fn one_refusal_costs_a_busy_stream_no_more_than_was_on_its_way() {
+    const LAST: u64 = 8_000;
+    for full_at in [0, 200, 1_500] {
+        let log = memory(Settings::default());
+        let reluctant = Arc::new(Reluctant {
+            log: Arc::clone(&log),
+            room: Semaphore::new(1),
+            asked: AtomicU64::new(0),
+            full_at: Some(full_at),
+        });
+        let node = Node::over(reluctant.clone(), log, GrpcConfig::default()).await;
+        let mut client = node.client.clone();
+        let requests = (1..=LAST).map(|number| stream::first(stream::numbered("/a", number)));
+        let opening = client.publish_stream(futures_util::stream::iter(requests));
+        let mut answers = within("a stream", opening)
+            .await
+            .expect("opened")
+            .into_inner();
+        for number in 1..=LAST {
+            let answer = within("an answer", answers.message()).await;
+            let answer = answer.expect("the stream goes on").expect("an answer");
+            match answer.outcome.and_then(|it| it.outcome) {
+                Some(v1::publish_outcome::Outcome::Result(stored)) => {
+                    assert_eq!(stored.offset, number)
+                }
+                other => panic!("{number}: {other:?}"),
+            }
+        }
+        let in_vain = reluctant.asked.load(Relaxed) - LAST;
+        assert!(
+            (1..=STREAM_IN_FLIGHT_MAX as u64).contains(&in_vain),
+            "{in_vain} were sent in vain after number {full_at}"
+        );
+        node.stop().await;
+    }
 }

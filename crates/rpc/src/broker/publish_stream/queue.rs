@@ -2,12 +2,13 @@
 //!
 //! Each names the stream's previous publish to the same shard. Those that are there go as one packet, which waits for no other,
 //! so on their way they may overtake, or find no room at their shard's leader. When the turn of such a one comes to be answered, it is handed on
-//! again, and with it all behind it that was refused for its sake; fewer go at a time then.
+//! again, and with it all behind it that was refused for its sake; fewer go at a time then. Until then nothing behind it goes: that
+//! would be refused as well, and so on for as long as the client has more.
 //!
 //! Invariant: every publish is answered, in its place; nothing waits for one behind it but in its packet.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     convert::Infallible,
     future::pending,
     sync::Arc,
@@ -90,6 +91,8 @@ pub(super) struct Queue {
     first: u64,
     /// Places of those that wait, in order.
     waiting: VecDeque<u64>,
+    /// Places of those that may have to go again: refused for now, or on their way behind one that was.
+    doubtful: BTreeSet<u64>,
     on_their_way: FuturesUnordered<HandedOn>,
     /// How many publishes these have.
     away: usize,
@@ -110,6 +113,7 @@ impl Queue {
             entries: VecDeque::new(),
             first: 0,
             waiting: VecDeque::new(),
+            doubtful: BTreeSet::new(),
             on_their_way: FuturesUnordered::new(),
             away: 0,
             pause: None,
@@ -185,6 +189,10 @@ impl Queue {
             Some((orders, outcomes)) = self.on_their_way.next() => {
                 self.away -= orders.len();
                 for ((place, order), outcome) in orders.into_iter().zip(outcomes) {
+                    match outcome.as_ref().err().and_then(refused_for_now) {
+                        Some(_) => self.doubtful.insert(place),
+                        None => self.doubtful.remove(&place),
+                    };
                     self.entry(place).state = State::Back(order, outcome);
                 }
             }
@@ -230,6 +238,7 @@ impl Queue {
         let has_answer =
             |entry: &mut Entry| matches!(entry.state, State::Back(..) | State::RefusedHere(_));
         let oldest = self.entries.pop_front_if(has_answer)?;
+        self.doubtful.remove(&self.first);
         self.first += 1;
         self.bytes -= oldest.bytes;
         let (answer, refused_here) = match oldest.state {
@@ -277,7 +286,12 @@ impl Queue {
                     }
                     entry.ends.get_or_insert(ends);
                     self.waiting.push_back(place);
+                    self.doubtful.remove(&place);
                     State::Waits(order, Some(error))
+                }
+                State::OnItsWay => {
+                    self.doubtful.insert(place);
+                    State::OnItsWay
                 }
                 other => other,
             };
@@ -310,6 +324,10 @@ impl Queue {
             }
         }
         packets.into_values().for_each(|packet| self.send(packet));
+        if !self.doubtful.is_empty() {
+            // One before them may wait for its quota, which must not cost them their time.
+            return;
+        }
         // The time of those that were taken last and stay behind runs from now.
         for index in (0..self.waiting.len()).rev() {
             let ends = self.ends();
@@ -322,10 +340,11 @@ impl Queue {
 
     /// The next one that may go, with its place and when it has to be answered. It is on its way from now on.
     fn next_to_go(&mut self) -> Option<(u64, Order, Option<Duration>)> {
+        let doubtful = self.doubtful.first().copied().unwrap_or(u64::MAX);
         // The oldest waits for none behind it.
         while self.pause.is_none()
             && (self.pace.allows(self.away) || self.waiting.front() == Some(&self.first))
-            && let Some(place) = self.waiting.pop_front()
+            && let Some(place) = self.waiting.pop_front_if(|place| *place < doubtful)
         {
             let entry = self.entry(place);
             let ends = entry.ends;
