@@ -188,6 +188,9 @@ impl Queue {
             biased;
             Some((orders, outcomes)) = self.on_their_way.next() => {
                 self.away -= orders.len();
+                if outcomes.iter().any(Result::is_ok) {
+                    self.renew_time_of_held();
+                }
                 for ((place, order), outcome) in orders.into_iter().zip(outcomes) {
                     match outcome.as_ref().err().and_then(refused_for_now) {
                         Some(_) => self.doubtful.insert(place),
@@ -197,6 +200,20 @@ impl Queue {
                 }
             }
             () = over(self.pause.as_mut()) => self.pause = None,
+        }
+    }
+
+    /// Those that wait behind a doubtful one have their time anew: what was just stored may have waited long for its quota.
+    fn renew_time_of_held(&mut self) {
+        let Some(&doubtful) = self.doubtful.first() else {
+            return;
+        };
+        let ends = self.ends();
+        let held = self.waiting.partition_point(|place| *place < doubtful);
+        for index in held..self.waiting.len() {
+            if let Some(own) = &mut self.entry(self.waiting[index]).ends {
+                *own = ends;
+            }
         }
     }
 
@@ -414,18 +431,4 @@ async fn over(pause: Option<&mut BoxFuture<'static, ()>>) {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn one_whose_time_is_nearly_over_takes_no_fresh_one_along() {
-        let at = |ms| Some(Duration::from_millis(ms));
-        let ending = |ends| Packet {
-            ends,
-            ..Packet::default()
-        };
-        assert!(ending(None).has_time_for(None) && ending(at(1_000)).has_time_for(at(1_010)));
-        assert!(!ending(at(1_000)).has_time_for(None) && !ending(None).has_time_for(at(1_000)));
-        assert!(!ending(at(1_000)).has_time_for(at(9_000)));
-    }
-}
+mod tests;
