@@ -13,7 +13,7 @@ use tonic::Status;
 
 use super::{
     Broker, forms,
-    waves::{Audience, Waves},
+    waves::{Readership, Waves},
 };
 use crate::{
     limits,
@@ -46,7 +46,7 @@ pub(super) async fn deliveries(
     };
     let access = &broker.config.access;
     let lease = access.subscribe(&who.caller, &interests).await?;
-    let audience = Audience::of(&asked.channels);
+    let readership = Readership::of(&asked.channels);
     let asked = SubscribeRequest {
         interests,
         since,
@@ -69,7 +69,7 @@ pub(super) async fn deliveries(
         env: broker.env.clone(),
         refuser: broker.refuser.clone(),
         waves: Arc::clone(&broker.waves),
-        audience,
+        readership,
         old_from,
         over: lease.map(|lease| Box::pin(lease.over()) as _),
     };
@@ -94,7 +94,7 @@ struct Reading {
     env: Env,
     refuser: Refuser,
     waves: Arc<Waves>,
-    audience: Audience,
+    readership: Readership,
     /// When it should end because of its age, on the monotonic clock.
     old_from: Option<Duration>,
     /// Completes when it is not allowed any more.
@@ -125,7 +125,7 @@ impl Reading {
                     self.subscription = None;
                     return Some(Ok(last));
                 }
-                taken = self.waves.in_turn(self.audience, subscription.next(BUDGET)) => taken,
+                taken = self.waves.in_turn(self.readership, subscription.next(BUDGET)) => taken,
                 () = self.env.clock.sleep(self.every) => {
                     return Some(Ok(progress(subscription)));
                 }

@@ -19,9 +19,9 @@ use crate::limits::WAVE_SUBSCRIBERS;
 
 /// The subscribers who have asked for the same channels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Audience(u64);
+pub(super) struct Readership(u64);
 
-impl Audience {
+impl Readership {
     pub(super) fn of(channels: &[String]) -> Self {
         let mut hasher = DefaultHasher::new();
         channels.hash(&mut hasher);
@@ -46,28 +46,28 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Waiting {
     /// None of them is empty.
-    tasks: BTreeMap<Audience, VecDeque<Waker>>,
+    tasks: BTreeMap<Readership, VecDeque<Waker>>,
     /// Each of those once.
-    turns: VecDeque<Audience>,
+    turns: VecDeque<Readership>,
 }
 
 impl Waiting {
-    fn push(&mut self, audience: Audience, task: Waker) {
-        let tasks = self.tasks.entry(audience).or_default();
+    fn push(&mut self, readership: Readership, task: Waker) {
+        let tasks = self.tasks.entry(readership).or_default();
         if tasks.is_empty() {
-            self.turns.push_back(audience);
+            self.turns.push_back(readership);
         }
         tasks.push_back(task);
     }
 
     fn pop(&mut self) -> Option<Waker> {
-        let audience = self.turns.pop_front()?;
-        let tasks = self.tasks.get_mut(&audience).expect("it has a turn");
+        let readership = self.turns.pop_front()?;
+        let tasks = self.tasks.get_mut(&readership).expect("it has a turn");
         let task = tasks.pop_front();
         if tasks.is_empty() {
-            self.tasks.remove(&audience);
+            self.tasks.remove(&readership);
         } else {
-            self.turns.push_back(audience);
+            self.turns.push_back(readership);
         }
         task
     }
@@ -97,13 +97,15 @@ impl Shared {
 /// Puts a task in line instead of waking it.
 struct InTurn {
     shared: Arc<Shared>,
-    audience: Audience,
+    readership: Readership,
     task: Waker,
 }
 
 impl Wake for InTurn {
     fn wake(self: Arc<Self>) {
-        self.shared.waiting().push(self.audience, self.task.clone());
+        self.shared
+            .waiting()
+            .push(self.readership, self.task.clone());
         self.shared.work.notify_one();
     }
 }
@@ -120,12 +122,12 @@ impl Waves {
     }
 
     /// What `future` gives; where it has to wait, its task is woken with a wave.
-    pub(super) async fn in_turn<F: Future>(&self, audience: Audience, future: F) -> F::Output {
+    pub(super) async fn in_turn<F: Future>(&self, readership: Readership, future: F) -> F::Output {
         let mut future = pin!(future);
         poll_fn(|context| {
             let waker = Waker::from(Arc::new(InTurn {
                 shared: Arc::clone(&self.shared),
-                audience,
+                readership,
                 task: context.waker().clone(),
             }));
             future.as_mut().poll(&mut Context::from_waker(&waker))
@@ -147,10 +149,10 @@ mod tests {
         let crowd = 20 * WAVE_SUBSCRIBERS + 1;
         for channel in std::iter::repeat_n("/crowd", crowd).chain(["/quiet"]) {
             let ((event, come), (begin, begun)) = (oneshot::channel(), oneshot::channel());
-            let (waves, audience) = (Arc::clone(&waves), Audience::of(&[channel.into()]));
+            let (waves, readership) = (Arc::clone(&waves), Readership::of(&[channel.into()]));
             tasks.spawn(async move {
                 begin.send(()).unwrap();
-                waves.in_turn(audience, come).await.unwrap();
+                waves.in_turn(readership, come).await.unwrap();
                 channel
             });
             begun.await.unwrap();
