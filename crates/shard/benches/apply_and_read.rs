@@ -206,6 +206,36 @@ fn measure_writing_while_frozen(mut shard: Shard) {
     drop(view);
 }
 
+/// How long the first event of each channel takes once a view is frozen, where 1,000 channels have so many `events` each.
+fn measure_first_writes(events: u32) {
+    let data = Bytes::from_static(b"1");
+    let retention = Retention {
+        events_max: events,
+        ..Retention::default()
+    };
+    let mut shard = Shard::new(Settings {
+        retention,
+        shard_bytes_max: u64::MAX,
+        ..Settings::default()
+    });
+    let mut commands = (0..).map(|sequence| publish(sequence, (0..1_000).map(channel), &data));
+    for command in commands.by_ref().take(events as usize) {
+        shard.apply(Time::ZERO, command);
+    }
+    let times = commands.take(33).map(|command| {
+        let _view = shard.clone();
+        let begin = Instant::now();
+        black_box(shard.apply(Time::ZERO, command));
+        begin.elapsed()
+    });
+    let mut times: Vec<_> = times.collect();
+    times.sort_unstable();
+    let median = times[16];
+    println!(
+        "an event each to 1000 channels of {events}, a view just frozen: {median:.1?} (median of 33)"
+    );
+}
+
 fn main() {
     // First, while nothing has been freed that memory could be taken from.
     let full = measure_empty_channels();
@@ -219,4 +249,6 @@ fn main() {
     measure_reading(&shard, "16 channels", &Selection::new((0..16).map(one)));
     let pattern = Interest::Pattern(ChannelPattern::parse("/bench/*").unwrap());
     measure_reading(&shard, "a pattern", &Selection::new([pattern]));
+    measure_first_writes(800);
+    measure_first_writes(8_000);
 }

@@ -2,15 +2,13 @@
 //!
 //! Invariant: `events` are exactly the offsets after `floor.offset`, without holes, in revision order.
 
-use std::collections::VecDeque;
-
-use crate::{Floor, Offset, Retained, Revision};
+use crate::{Floor, Offset, Retained, Revision, cow::Queue};
 
 /// The retained events of one channel.
 #[derive(Clone, Debug)]
 pub struct Window<E> {
     floor: Floor,
-    events: VecDeque<E>,
+    events: Queue<E>,
     bytes: u64,
 }
 
@@ -33,7 +31,7 @@ impl<E: Retained> Window<E> {
 
     /// The retained events, oldest first.
     pub fn events(&self) -> impl DoubleEndedIterator<Item = &E> + ExactSizeIterator {
-        self.events.iter()
+        self.events.iter_from(0)
     }
 
     /// The retained events after `revision`, oldest first.
@@ -41,7 +39,7 @@ impl<E: Retained> Window<E> {
         let skip = self
             .events
             .partition_point(|held| held.event().revision() <= revision);
-        self.events.range(skip..)
+        self.events.iter_from(skip)
     }
 
     /// The offset that the next event will have (unless the name is erased before).
@@ -89,9 +87,6 @@ impl<E: Retained> Window<E> {
         let held = self.events.pop_front()?;
         self.bytes -= bytes_of(&held);
         self.floor = floor_at(&held);
-        if self.events.is_empty() {
-            self.events = VecDeque::new();
-        }
         Some(held)
     }
 

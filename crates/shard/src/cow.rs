@@ -2,12 +2,16 @@
 //!
 //! Invariant: iteration order depends on the contents only, never on the history that led to them.
 
+mod queue;
+
 use std::{
     collections::{BTreeMap, VecDeque},
     hint::black_box,
     ops::Bound,
     sync::Arc,
 };
+
+pub(crate) use queue::Queue;
 
 /// Buckets of a [`Table`]: a frozen copy shares all of them, a write copies one.
 const BUCKETS: usize = 4_096;

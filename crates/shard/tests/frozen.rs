@@ -171,3 +171,48 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_publish_behind_a_frozen_view_touches_few_events_of_its_channel() {
+    let publish = |shard: &mut Shard, sequence| {
+        let stamp = Stamp {
+            producer: ProducerId([1; 16]),
+            sequence,
+            previous: None,
+            origin: Origin::Node,
+        };
+        let publications = vec![Publication {
+            channel: channel(0),
+            content: Content::default(),
+            key: None,
+        }];
+        shard.apply(
+            Time::ZERO,
+            Command::Publish {
+                stamp,
+                publications,
+            },
+        );
+    };
+    let holders = |view: &Shard| -> Vec<usize> {
+        let events = view.windows().newest_first();
+        events.map(std::sync::Arc::strong_count).collect()
+    };
+    let retention = Retention {
+        events_max: 10_000,
+        ..Retention::default()
+    };
+    let mut shard = Shard::new(Settings {
+        retention,
+        ..Settings::default()
+    });
+    (0..10_000).for_each(|sequence| publish(&mut shard, sequence));
+    let view = shard.clone();
+    let before = holders(&view);
+    assert_eq!(before.len(), 10_000);
+    publish(&mut shard, 10_000);
+    let both = before.into_iter().zip(holders(&view));
+    let touched = both.filter(|(before, after)| before != after).count();
+    // The two ends of the shard's index, which has longer parts than a window.
+    assert!(touched <= 512, "{touched}");
+}

@@ -1,4 +1,4 @@
-//! Both collections against the standard ones, with clones that must not move.
+//! The collections against the standard ones, with clones that must not move.
 
 use std::collections::BTreeMap;
 
@@ -151,5 +151,41 @@ fn names_are_found_whatever_shares_their_hash() {
         let mut all: Vec<_> = model.values().collect();
         all.sort_by_key(|entry| (hash(entry.name), entry.name));
         assert!(table.iter().eq(all), "by hash, then by name");
+    }
+}
+
+fn check_queue(queue: &Queue<u64>, model: &VecDeque<u64>) {
+    assert_eq!(queue.len(), model.len());
+    assert_eq!((queue.front(), queue.back()), (model.front(), model.back()));
+    assert!(queue.iter_from(0).rev().eq(model.iter().rev()));
+}
+
+#[test]
+fn a_queue_is_a_deque_whose_clones_stay() {
+    let mut next = numbers();
+    for begin in [0, 1, 31, 32, 33, 64, 65, 200] {
+        let mut model: VecDeque<u64> = (0..begin).collect();
+        let mut queue = Queue::from(Vec::from(model.clone()));
+        let mut frozen = Vec::new();
+        for step in begin..4_000 {
+            // It grows, and runs empty.
+            if next(10) < [7, 2][(step / 500 % 2) as usize] {
+                queue.push_back(step);
+                model.push_back(step);
+            } else {
+                assert_eq!(queue.pop_front(), model.pop_front());
+            }
+            check_queue(&queue, &model);
+            let bound = (step + 1).saturating_sub(next(400));
+            let before = queue.partition_point(|it| *it < bound);
+            let later = model.iter().filter(|it| **it >= bound);
+            assert!(queue.iter_from(before).eq(later));
+            if next(300) == 0 {
+                frozen.push((queue.clone(), model.clone()));
+            }
+        }
+        for (queue, model) in &frozen {
+            check_queue(queue, model);
+        }
     }
 }
