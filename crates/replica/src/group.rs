@@ -3,6 +3,7 @@
 //! Invariant: that this node calls itself the leader decides nothing; only a committed entry or a ReadIndex
 //! does. A Raft core that ends, however it ends, ends the node.
 
+mod growth;
 mod lanes;
 mod replacing;
 mod upkeep;
@@ -88,8 +89,7 @@ pub(crate) struct Group {
     ground: Ground,
     leadership: Arc<Leadership>,
     ticks: Ticks,
-    /// Index of the newest snapshot seen purged, and bytes of the log that were left then.
-    kept: Mutex<(u64, u64)>,
+    growth: Mutex<growth::Growth>,
     lagging: Arc<Lagging>,
     watcher: Mutex<Option<Task>>,
     pub(crate) machine: Arc<dyn Machine>,
@@ -223,7 +223,7 @@ impl Group {
             ground,
             leadership,
             ticks,
-            kept: Mutex::default(),
+            growth: Mutex::default(),
             lagging,
             watcher: Mutex::new(Some(watcher)),
             machine,

@@ -14,8 +14,8 @@ use halley_shard::{Retention, Settings};
 /// Bytes of an event's data.
 const EVENT_BYTES: usize = 2_000;
 
-fn lone() -> Cluster {
-    let mut cluster = Cluster::new(1, 70);
+fn small_state(replicas: usize) -> Cluster {
+    let mut cluster = Cluster::new(replicas, 70);
     cluster.shards = 1;
     cluster.settings = Settings {
         retention: Retention {
@@ -51,7 +51,7 @@ fn place(snapshot: &Path) -> u64 {
 
 #[tokio::test(start_paused = true)]
 async fn snapshots_come_as_often_later_as_at_first() {
-    let mut cluster = lone();
+    let mut cluster = small_state(1);
     cluster.start(0).await;
     cluster.served(0).await;
     let (_, snapshots) = publish_until(&cluster, 8).await;
@@ -65,7 +65,7 @@ async fn snapshots_come_as_often_later_as_at_first() {
 #[tokio::test(start_paused = true)]
 async fn a_damaged_newest_snapshot_costs_a_lone_replica_nothing() {
     for snapshots in [1, 2, 5] {
-        let mut cluster = lone();
+        let mut cluster = small_state(1);
         cluster.start(0).await;
         cluster.served(0).await;
         let (newest, _) = publish_until(&cluster, snapshots).await;
@@ -95,4 +95,23 @@ async fn a_damaged_newest_snapshot_costs_a_lone_replica_nothing() {
 fn disk_files(cluster: &Cluster) -> Vec<String> {
     let files = cluster.places[0].disk.files().into_iter();
     files.map(|(path, _)| path.display().to_string()).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn replicas_write_their_snapshots_at_different_times() {
+    const EVENTS_BETWEEN: u64 = 60;
+    let mut cluster = small_state(3);
+    cluster.keeping.snapshot_bytes = EVENTS_BETWEEN * EVENT_BYTES as u64;
+    cluster.keeping.log_entries = EVENTS_BETWEEN;
+    cluster.start_all().await;
+    cluster.served(0).await;
+    publish_until(&cluster, 4).await;
+    let all = (0..3).flat_map(|node| cluster.snapshots(node));
+    let mut places: Vec<u64> = all.map(|path| place(&path)).collect();
+    places.sort_unstable();
+    assert_eq!(places.len(), 6);
+    let apart = EVENTS_BETWEEN / 6..=EVENTS_BETWEEN / 2;
+    let are_apart = |two: &[u64]| apart.contains(&(two[1] - two[0]));
+    assert!(places.windows(2).all(are_apart), "{places:?}");
+    cluster.assert_nobody_ended();
 }

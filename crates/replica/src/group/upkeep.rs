@@ -201,7 +201,7 @@ impl Group {
     }
 
     /// Snapshots and purges what is due: a group by its own log, so that a trickle never forces a large one.
-    /// A snapshot is due after `due_bytes` of the group's own log, and never where there is no room for one. Where room is
+    /// A snapshot is due within `due_bytes` of the group's own log, and never where there is no room for one. Where room is
     /// `scarce`, nothing is kept for the case that the newest one is damaged. `asked` is for [`Group::purge`].
     pub(crate) async fn keep_log(&self, due_bytes: Option<u64>, scarce: bool, asked: &mut u64) {
         let (snapshot, purged, applied) = self.places();
@@ -218,7 +218,7 @@ impl Group {
             // It may be put off for long: snapshots go on.
             self.purge(upto, asked).await;
         }
-        let due = due_bytes.is_some_and(|due| self.bytes_since_snapshot() > due);
+        let due = due_bytes.is_some_and(|due| self.snapshot_overdue(due) > 0);
         let newer = applied.map(|id| id.index) > snapshot.map(|id| id.index);
         if due && newer {
             let raft = self.raft.clone();
@@ -228,18 +228,21 @@ impl Group {
         }
     }
 
-    /// Bytes of the group's own log since its newest snapshot.
-    pub(crate) fn bytes_since_snapshot(&self) -> u64 {
+    /// Bytes by which the group's own log has grown beyond what made a snapshot due, where they come every `interval` bytes.
+    pub(crate) fn snapshot_overdue(&self, interval: u64) -> u64 {
         let (snapshot, ..) = self.places();
-        let bytes = self.ground.wal.state(self.id).bytes;
         let index = snapshot.map_or(0, |snapshot| snapshot.index);
-        let mut kept = self.kept.lock().expect("nobody panics holding it");
-        if kept.0 != index {
-            *kept = (index, bytes);
-        }
-        // What is older than the snapshot is purged after it was first seen.
-        kept.1 = kept.1.min(bytes);
-        bytes - kept.1
+        let log_bytes = self.ground.wal.state(self.id).bytes;
+        let voters = self.standing().voters;
+        let mut growth = self.growth.lock().expect("nobody panics holding it");
+        let bytes = growth.note(index, log_bytes);
+        let due = match voters.iter().position(|voter| *voter == self.ground.me) {
+            Some(rank) if voters.len() > 1 => {
+                growth.due(interval, rank as f64 / voters.len() as f64)
+            }
+            _ => interval,
+        };
+        bytes.saturating_sub(due)
     }
 
     /// The last entry that may go, `newest` being the newest snapshot's. The log reaches back to the older one, so that

@@ -130,7 +130,7 @@ impl Node {
         let full = self.full.load(Ordering::Acquire);
         let is_late = |group: &Arc<Group>| {
             let due = self.snapshot_due(group.id());
-            group.bytes_since_snapshot() > due + limits::SNAPSHOT_LATE_BYTES
+            group.snapshot_overdue(due) > limits::SNAPSHOT_LATE_BYTES
         };
         // Only behind a snapshot that is whole can the log be cut.
         let late = self.groups().iter().any(is_late);
