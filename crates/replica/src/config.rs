@@ -39,7 +39,7 @@ pub struct Keeping {
     pub segment_bytes: u64,
     /// Applied commands of a shard kept for followers, publishes that came together as one; who is further behind begins anew. 65,536.
     pub feed_entries: usize,
-    /// Least bytes of a shard's own log since its last snapshot that make another one due. 64 MiB.
+    /// Least bytes of a shard's own log since its last snapshot that make another one due; a replica's first after a start may come sooner. 64 MiB.
     pub snapshot_bytes: u64,
     /// Most entries of a group kept behind its newest snapshot for followers that lag; who is further behind is sent
     /// the snapshot. 1,024.

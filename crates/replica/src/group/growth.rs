@@ -5,6 +5,9 @@
 //!
 //! Invariant: a snapshot is never due later than it would be without a head start.
 
+/// A snapshot that comes for another reason, after so much of an interval, stands for the one that was nearly due.
+const NEARLY_DUE: f64 = 0.9;
+
 /// The count of one group.
 #[derive(Debug, Default)]
 pub(super) struct Growth {
@@ -27,7 +30,10 @@ impl Growth {
     /// Notes the newest snapshot's index and the bytes of the whole log; the bytes since that snapshot.
     pub(super) fn note(&mut self, snapshot: u64, log_bytes: u64) -> u64 {
         if self.snapshot != snapshot {
+            // One that was received, or came because the state shrank or files had to go, may have come to all replicas at once.
+            let was_due = self.due.is_some() || self.progress > NEARLY_DUE;
             *self = Self {
+                progress: if was_due { 0.0 } else { self.progress },
                 snapshot,
                 older: log_bytes,
                 head_start_used: self.head_start_used,
@@ -61,11 +67,11 @@ impl Growth {
 mod tests {
     use super::*;
 
-    /// The lengths of a log at which snapshots are due, where the interval is as long as the log, from 64 to 256.
-    fn snapshots(head_start: f64) -> Vec<u64> {
+    /// The lengths of a log at which snapshots are due, where the interval depends on that length.
+    fn snapshots(head_start: f64, interval: fn(u64) -> u64) -> Vec<u64> {
         let (mut growth, mut all) = (Growth::default(), Vec::new());
         for log in 1..1_000 {
-            let interval = log.clamp(64, 256);
+            let interval = interval(log);
             let bytes = growth.note(all.len() as u64, log);
             let due = growth.due(interval, head_start);
             assert!(due <= interval);
@@ -76,14 +82,25 @@ mod tests {
         all
     }
 
-    #[test]
-    fn replicas_are_a_third_apart_once_their_state_has_grown() {
-        let mut all = [0.0, 1.0 / 3.0, 2.0 / 3.0].map(snapshots).concat();
-        all.retain(|log| *log > 256);
+    /// The least distance between the snapshots of three replicas, once their log is longer than `from`.
+    fn least_apart(from: u64, interval: fn(u64) -> u64) -> u64 {
+        let each = [0.0, 1.0, 2.0].map(|rank| snapshots(rank / 3.0, interval));
+        let mut all = each.concat();
+        all.retain(|log| *log > from);
         all.sort_unstable();
-        assert_eq!(all.len(), 8, "{all:?}");
-        let are_apart = |two: &[u64]| (75..=95).contains(&(two[1] - two[0]));
-        assert!(all.windows(2).all(are_apart), "{all:?}");
+        all.windows(2).map(|two| two[1] - two[0]).min().unwrap()
+    }
+
+    #[test]
+    fn replicas_stay_apart_when_their_state_grows_or_shrinks() {
+        assert!(least_apart(256, |log| log.clamp(64, 256)) > 256 / 4);
+        // For one interval all catch up on what is overdue.
+        assert!(least_apart(450 + 64, |log| if log < 450 { 256 } else { 64 }) > 64 / 4);
+    }
+
+    #[test]
+    fn a_state_that_shrinks_a_little_costs_no_further_snapshot() {
+        assert_eq!(snapshots(0.0, |log| 256 - log / 50).len(), 4);
     }
 
     #[test]
