@@ -3,6 +3,7 @@
 //! Three Halley replicas and three `nats-server` processes (Debian's package; left out where it is not installed) take
 //! turns on this machine: each begins anew, is published to in every shape, and ends before the next begins. Halley
 //! answers after `fdatasync` by a majority, JetStream (a stream of three replicas, in files) from the page cache.
+//! The [`floor`] shows what the syncs alone cost a single publisher here.
 //!
 //! `HALLEY_BENCH_DIR` and `HALLEY_BENCH_SECONDS` are those of `replicated`; `HALLEY_BENCH_TURNS` is how often each has its
 //! turn (5). An argument is the path of another Halley to compare with. A row has medians over the turns.
@@ -16,6 +17,8 @@ mod support;
 
 #[path = "publish/count.rs"]
 mod count;
+#[path = "publish/floor.rs"]
+mod floor;
 #[path = "publish/halley.rs"]
 mod halley;
 #[path = "publish/jetstream.rs"]
@@ -60,6 +63,7 @@ fn main() -> Result<(), String> {
                 .into_iter()
                 .map(|program| Side::Halley(Some(program))),
         )
+        .chain([Side::Floor])
         .collect();
     match jetstream::is_installed() {
         true => sides.push(Side::JetStream),
@@ -75,7 +79,7 @@ fn main() -> Result<(), String> {
         }
     }
     let _ = std::fs::remove_dir_all(&root);
-    println!("\nmedians; CPU is that of all three nodes, for one publish");
+    println!("\nmedians; CPU is that of all nodes (and of the floor's publisher), for one publish");
     for ((row, place), results) in &measured {
         println!(
             "{row:<34} {:<24} {}",

@@ -7,7 +7,7 @@ use std::{
 };
 
 use crate::{
-    halley, jetstream,
+    floor, halley, jetstream,
     load::{By, Shape},
 };
 
@@ -15,6 +15,8 @@ use crate::{
 pub(crate) enum Side {
     /// This Halley, or another program.
     Halley(Option<PathBuf>),
+    /// Two files that are written and synced, and nothing else.
+    Floor,
     /// Three `nats-server`.
     JetStream,
 }
@@ -24,6 +26,7 @@ impl fmt::Display for Side {
         match self {
             Self::Halley(None) => f.pad("Halley"),
             Self::Halley(Some(program)) => f.pad(&program.to_string_lossy()),
+            Self::Floor => f.pad("floor"),
             Self::JetStream => f.pad("JetStream"),
         }
     }
@@ -34,6 +37,7 @@ impl Side {
     pub(crate) fn turn(&self, root: &Path, time: Duration) -> Vec<(Row, Measured)> {
         match self {
             Self::Halley(program) => halley::turn(program.as_deref(), root, time),
+            Self::Floor => floor::turn(root, time),
             Self::JetStream => jetstream::turn(root, time),
         }
     }

@@ -1,0 +1,114 @@
+//! The floor's turn: what a publish costs on this machine if nothing is done but to write and sync it twice.
+//!
+//! One publisher, a leader and one follower are threads with plain TCP between them. Both nodes write the bytes over zeros and call
+//! `fdatasync` at the same time. There is no third node, no gRPC, TLS, Raft or state, and the publisher is always at the leader.
+#![allow(
+    clippy::disallowed_types,
+    reason = "the floor has nothing between it and the system"
+)]
+
+use std::{
+    fs::{self, File},
+    io::{self, Read as _, Write as _},
+    net::{TcpListener, TcpStream},
+    os::unix::fs::FileExt as _,
+    path::Path,
+    thread,
+    time::{Duration, Instant},
+};
+
+use crate::{
+    count::WARM,
+    load::BYTES,
+    sides::{Measured, Row, processor_time},
+};
+
+/// As a segment of Halley's log. The floor begins again at its start.
+const FILE_BYTES: u64 = 16 * 1024 * 1024;
+const PAGE: [u8; 4_096] = [0; _];
+
+struct Log {
+    file: File,
+    /// Bytes so far.
+    stored: u64,
+}
+
+impl Log {
+    fn create(path: &Path) -> io::Result<Self> {
+        let mut file = File::create(path)?;
+        for _ in (0..=FILE_BYTES).step_by(PAGE.len()) {
+            file.write_all(&PAGE)?;
+        }
+        file.sync_all()?;
+        Ok(Self { file, stored: 0 })
+    }
+
+    fn store(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.file.write_all_at(bytes, self.stored % FILE_BYTES)?;
+        self.stored += bytes.len() as u64;
+        self.file.sync_data()
+    }
+}
+
+/// The two ends of a connection.
+fn connection() -> io::Result<(TcpStream, TcpStream)> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let here = TcpStream::connect(listener.local_addr()?)?;
+    let (there, _) = listener.accept()?;
+    here.set_nodelay(true)?;
+    there.set_nodelay(true)?;
+    Ok((here, there))
+}
+
+/// Sends back what comes `from` a connection once it is stored, by its `follower` too, until the other end hangs up.
+fn serve(mut log: Log, mut from: TcpStream, mut follower: Option<TcpStream>) -> io::Result<()> {
+    let mut buffer = [0; BYTES];
+    while let count @ 1.. = from.read(&mut buffer)? {
+        let event = &mut buffer[..count];
+        if let Some(follower) = &mut follower {
+            follower.write_all(event)?;
+        }
+        log.store(event)?;
+        if let Some(follower) = &mut follower {
+            follower.read_exact(event)?;
+        }
+        from.write_all(event)?;
+    }
+    Ok(())
+}
+
+/// Publishes one event after the other for `time`.
+fn publish(leader: &mut TcpStream, time: Duration) -> io::Result<Measured> {
+    let own = [i32::try_from(std::process::id()).expect("a process number")];
+    let (mut event, mut count) = ([b'x'; BYTES], 0);
+    let (begin, spent) = (Instant::now(), processor_time(&own));
+    while begin.elapsed() < time {
+        leader.write_all(&event)?;
+        leader.read_exact(&mut event)?;
+        count += 1;
+    }
+    let rate = f64::from(count) / begin.elapsed().as_secs_f64();
+    let each = (processor_time(&own) - spent) / count.max(1);
+    Ok(Measured::Rate(rate, each))
+}
+
+fn measure(data: &Path, time: Duration) -> io::Result<Measured> {
+    fs::create_dir_all(data)?;
+    thread::scope(|threads| {
+        let start = |name, follower| {
+            let (log, (to, from)) = (Log::create(&data.join(name))?, connection()?);
+            threads.spawn(|| serve(log, from, follower).expect("a node stores"));
+            io::Result::Ok(to)
+        };
+        let mut leader = start("leader", Some(start("follower", None)?))?;
+        publish(&mut leader, WARM)?;
+        publish(&mut leader, time)
+    })
+}
+
+pub(crate) fn turn(root: &Path, time: Duration) -> Vec<(Row, Measured)> {
+    let data = root.join("floor");
+    let measured = measure(&data, time);
+    let _never_made = fs::remove_dir_all(&data);
+    vec![(Row::Stream(1, 1), measured.expect("the floor runs"))]
+}
