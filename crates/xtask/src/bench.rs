@@ -38,6 +38,7 @@ const PROGRAM: &str = "HALLEY_BENCH_PROGRAM";
 /// (package, program): each prints its own table.
 const BENCHES: &[(&str, &str)] = &[
     ("halley-shard", "apply_and_read"),
+    ("halley-shard", "full_shard"),
     ("halley-wire", "encode"),
     ("halley-hub", "idle"),
     ("halley-store", "append"),
