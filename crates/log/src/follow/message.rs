@@ -3,9 +3,11 @@
 //! Composed of `shard::codec`'s values behind one version byte. Invariant: whatever the bytes, decoding
 //! ends in a message or an error.
 
+use std::sync::Arc;
+
 use bytes::{Bytes, BytesMut};
 use halley_shard::{
-    Changes, Interest,
+    Changes, Event, Floor, Interest,
     codec::{Codec, DecodeError},
 };
 use thiserror::Error;
@@ -159,12 +161,7 @@ fn put_down(message: &Down, out: &mut BytesMut) {
 
 fn take_down(input: &mut Bytes) -> Result<Down, MessageError> {
     Ok(match u8::take(input)? {
-        0 => Down::Window {
-            channel: Codec::take(input)?,
-            floor: Codec::take(input)?,
-            events: take_list(input)?,
-            as_of: Codec::take(input)?,
-        },
+        0 => take_window(input)?,
         1 => Down::Held {
             interest: Codec::take(input)?,
             as_of: Codec::take(input)?,
@@ -174,6 +171,26 @@ fn take_down(input: &mut Bytes) -> Result<Down, MessageError> {
         2 => Down::Changes(Changes::take(input)?),
         3 => Down::Progress(Codec::take(input)?),
         kind => return Err(MessageError::Kind(kind)),
+    })
+}
+
+/// A window with a hole is refused: a copy counts offsets from the floor.
+fn take_window(input: &mut Bytes) -> Result<Down, MessageError> {
+    let (channel, floor) = (Codec::take(input)?, Floor::take(input)?);
+    let events: Vec<Arc<Event>> = take_list(input)?;
+    let mut offset = floor.offset;
+    for event in &events {
+        offset = offset.next();
+        if event.offset() != offset {
+            let what = "offsets of a window";
+            return Err(DecodeError::Inconsistent { what }.into());
+        }
+    }
+    Ok(Down::Window {
+        channel,
+        floor,
+        events,
+        as_of: Codec::take(input)?,
     })
 }
 

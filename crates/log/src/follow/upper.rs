@@ -352,7 +352,10 @@ impl Upper {
         if let Lookup::Window(window) = feed.shard().windows().lookup(name) {
             let floor = if cfg!(halley_bug = "floor_not_replicated") {
                 // Planted: see docs/internals/planted-bugs.md.
-                Floor::default()
+                Floor {
+                    revision: Revision::ZERO,
+                    ..window.floor()
+                }
             } else {
                 window.floor()
             };

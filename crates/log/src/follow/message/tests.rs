@@ -180,6 +180,21 @@ fn errors_survive_their_bytes() {
 }
 
 #[test]
+fn a_window_that_does_not_continue_its_floor_is_refused() {
+    for (floor, count) in [(Floor::default(), 1), (floor(), 2)] {
+        let bytes = encode_down(&[Down::Window {
+            channel: name(),
+            floor,
+            events: vec![event(); count],
+            as_of: Revision::new(10),
+        }]);
+        let what = "offsets of a window";
+        let refused = DecodeError::Inconsistent { what };
+        assert_eq!(decode_down(&bytes), Err(refused.into()));
+    }
+}
+
+#[test]
 fn another_version_is_refused() {
     let mut bytes = encode_down(&downs()).to_vec();
     bytes[0] = 2;
