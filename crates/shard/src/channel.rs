@@ -15,6 +15,12 @@ pub struct Window<E> {
 impl<E: Retained> Window<E> {
     /// A window above `floor`; `events` continue it without a hole.
     pub(crate) fn new(floor: Floor, events: Vec<E>) -> Self {
+        debug_assert!(
+            (events.iter().zip(1..)).all(|(held, count)| {
+                held.event().offset().get() == floor.offset.get().saturating_add(count)
+            }),
+            "a hole in a window"
+        );
         let bytes = events.iter().map(bytes_of).sum();
         Self {
             floor,
@@ -45,10 +51,9 @@ impl<E: Retained> Window<E> {
     /// The offset that the next event will have (unless the name is erased before).
     #[must_use]
     pub fn next_offset(&self) -> Offset {
-        self.events
-            .back()
-            .map_or(self.floor.offset, |held| held.event().offset())
-            .next()
+        // Counted, since the newest event is seldom in the processor's cache.
+        let count = self.events.len() as u64;
+        Offset::new(self.floor.offset.get().saturating_add(count)).next()
     }
 
     /// Retained bytes, as [`crate::Event::retained_bytes`] counts them.

@@ -250,8 +250,10 @@ impl<T: Clone> Ordered<T> {
 
     /// Removes the entry numbered `key`.
     pub(crate) fn remove(&mut self, key: u64) -> Option<T> {
-        let first = self.chunk_of(key)?;
-        let chunk = self.chunks.get_mut(&first).expect("just found");
+        if self.first()?.0 == key {
+            return self.pop_first().map(|(_, value)| value);
+        }
+        let (&first, chunk) = self.chunks.range_mut(..=key).next_back()?;
         let place = chunk
             .binary_search_by_key(&key, |(number, _)| *number)
             .ok()?;
@@ -279,11 +281,7 @@ impl<T: Clone> Ordered<T> {
             Arc::make_mut(last.get_mut())[0].0 = to;
             return;
         }
-        // Those that are moved again and again mostly come in the same order.
-        let moved = match self.first() {
-            Some((first, _)) if first == from => self.pop_first().map(|(_, value)| value),
-            _ => self.remove(from),
-        };
+        let moved = self.remove(from);
         self.insert(to, moved.unwrap_or_else(value));
     }
 

@@ -133,15 +133,18 @@ impl Event {
         }
     }
 
-    /// Has the processor fetch it, and the beginning of its data, without waiting for that.
-    pub(crate) fn fetch(&self) {
-        /// Bytes that it fetches at a time, and behind which it goes on by itself.
-        const LINE_BYTES: usize = 64;
-        const FETCHED_BYTES: usize = 512;
-        let bytes = &self.body.bytes;
-        let lines = bytes[..bytes.len().min(FETCHED_BYTES)].chunks(LINE_BYTES);
-        let first = lines.fold(0, |all, line| all ^ line[0]);
-        black_box((first, bytes.last().copied(), self.revision, self.recreated));
+    /// Has the processor fetch `events`, and the beginnings of their data. In short loops many loads are under way at once.
+    pub(crate) fn fetch<'a>(events: impl Iterator<Item = &'a Self> + Clone) {
+        for event in events.clone() {
+            black_box((event.body.bytes.len(), event.revision, event.recreated));
+        }
+        for event in events {
+            let bytes = &event.body.bytes;
+            // A byte of each line of the cache; behind these the processor goes on by itself.
+            let lines = [0, 64, 128, 192, 256, 320, 384, 448].map(|at| bytes.get(at));
+            let lines = lines.into_iter().chain([bytes.last()]).flatten();
+            black_box(lines.fold(0, |all, byte| all ^ byte));
+        }
     }
 
     /// Its channel.

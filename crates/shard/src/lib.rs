@@ -25,6 +25,7 @@ mod name;
 mod offer;
 mod pattern;
 mod position;
+mod prefetch;
 mod publish;
 mod query;
 mod reader;

@@ -3,12 +3,12 @@
 //! Invariant: `apply` reads its arguments and this state and nothing else; refusals are values; the same
 //! commands give the same state, to the byte of its snapshot.
 
-use std::{hint::black_box, sync::Arc};
+use std::sync::Arc;
 
 use crate::{
     Change, Changes, ChannelInfo, ChannelName, ChannelPage, ChannelPattern, ClientAddress, Command,
     Event, Publication, Publishes, Reply, Revision, Settings, Shares, Stamp, Time, Window, Windows,
-    cow::Ordered, dedupe::Producers, forget::Graves, keys::Keys, level, offer::Offer,
+    cow::Ordered, dedupe::Producers, forget::Graves, keys::Keys, level, offer::Offer, prefetch,
     sessions::Sessions, trim::Expiry,
 };
 
@@ -136,19 +136,17 @@ impl Shard {
     ) -> (Vec<Reply>, Changes) {
         self.pass(now);
         let mut offers = &publishes.offers[..];
-        // Loads their channels into the processor's cache. In this loop the loads overlap; while applying, each would wait.
-        for offer in offers {
-            black_box(
-                self.windows
-                    .window_of(offer.channel)
-                    .map(|(_, it)| it.next_offset()),
-            );
-        }
+        let mut unprepared = offers;
         let mut news = News(Vec::with_capacity(offers.len()));
         let replies = publishes.heads.iter().map(|head| {
             let own = offers
                 .split_off(..head.count)
                 .expect("as many as were read");
+            while unprepared.len() > offers.len() {
+                let (next, rest) = unprepared.split_at(unprepared.len().min(prefetch::TOGETHER));
+                self.prefetch(next);
+                unprepared = rest;
+            }
             let client = head.client.unwrap_or(ClientAddress::UNKNOWN);
             self.publish_once(client, head.stamp, own, &mut news)
         });

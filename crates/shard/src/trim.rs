@@ -115,6 +115,14 @@ impl Shard {
         if over == 0 {
             return;
         }
+        // Mostly one goes for the one that came.
+        if let Some(oldest) = self.windows.oldest()
+            && oldest.retained_bytes() as u64 >= over
+            && self.windows.count() > 1
+        {
+            let (channel, floor) = (oldest.channel().clone(), floor_at(oldest));
+            return self.raise(&channel, floor, news);
+        }
         let mut floors: BTreeMap<ChannelName, Floor> = BTreeMap::new();
         let mut oldest = self.windows.events_after(Revision::ZERO).peekable();
         while over > 0

@@ -476,11 +476,9 @@ impl<E: Retained> Windows<E> {
         if floor.offset <= before.offset {
             return window.oldest().is_none();
         }
-        while window
-            .oldest()
-            .is_some_and(|held| held.event().offset() <= floor.offset)
+        while window.floor().offset < floor.offset
+            && let Some(held) = window.pop()
         {
-            let held = window.pop().expect("just seen");
             self.bytes -= held.event().retained_bytes() as u64;
             self.index.remove(held.event().revision().get());
         }
@@ -500,6 +498,10 @@ impl<E: Retained> Windows<E> {
         self.bytes -= entry.window.bytes();
         self.floors.remove(entry.window.floor().revision.get());
         Some(entry.window.end())
+    }
+
+    pub(crate) fn table(&self) -> &Table<Arc<Entry<E>>> {
+        &self.channels
     }
 
     pub(crate) fn tombstones(&self) -> &Tombstones {

@@ -118,6 +118,44 @@ fn from_bytes(shard: &mut Shard, entry: &Bytes) -> Told {
     told
 }
 
+#[test]
+fn both_ways_give_the_same_of_long_entries_in_a_full_shard() {
+    let mut one = Shard::new(Settings {
+        retention: Retention {
+            events_max: 8,
+            ..Retention::default()
+        },
+        shard_bytes_max: 10_000,
+        ..Settings::default()
+    });
+    let mut other = one.clone();
+    // One busy channel among many, and some events for which several others must go.
+    let mut events = (0..).map(|number: usize| Publication {
+        channel: ChannelName::parse(&format!("/{}", number % 2 * number % 41)).unwrap(),
+        content: Content {
+            data: vec![0; (number % 7).pow(3)].into(),
+            ..Content::default()
+        },
+        key: None,
+    });
+    let (mut told, mut encoded) = (Told::default(), Vec::new());
+    for (count, sequence) in [0, 63, 1, 0, 64, 65, 200, 3, 0].into_iter().zip(1..) {
+        let stamp = Stamp {
+            producer: ProducerId([1; 16]),
+            sequence,
+            previous: None,
+            origin: Origin::Node,
+        };
+        let command = publish(None, stamp, events.by_ref().take(count).collect());
+        encoded.push(codec::encode_command(&command));
+        told.apply(&mut one, Time::ZERO, command);
+    }
+    assert!((9_500..=10_000).contains(&one.windows().bytes()));
+    let entry = codec::encode_entry(Time::ZERO, &encoded);
+    assert_eq!(from_bytes(&mut other, &entry), told);
+    assert!(codec::encode_snapshot(&one).eq(codec::encode_snapshot(&other)));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 128, failure_persistence: None, ..Default::default() })]
 

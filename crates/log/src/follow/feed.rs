@@ -3,7 +3,7 @@
 //! Invariant: the changes kept are the newest, without a hole, and end at the state's head; they are
 //! numbered from the feed's beginning on, so that a follower's place is one number.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, hint::black_box, sync::Arc};
 
 use halley_shard::{Change, Changes, Command, Reply, Revision, Shard, Time, codec::Part};
 
@@ -142,8 +142,18 @@ impl Feed {
                 .entries
                 .pop_front()
                 .expect("there are more than the bound");
+            prefetch_counts(&oldest.changes);
             self.bytes -= oldest.bytes;
             self.begin += 1;
+        }
+    }
+}
+
+/// Loads the counts of events that are about to be let go into the processor's cache. These loads overlap; lowering a count waits for each.
+fn prefetch_counts(changes: &Changes) {
+    for change in &changes.list {
+        if let Change::Event(event) = change {
+            black_box(Arc::strong_count(event));
         }
     }
 }

@@ -33,7 +33,7 @@ use crate::{
 const CHUNK_BYTES: usize = 64 * 1024;
 /// Records whose events are fetched together. Events lie all over the memory: one by one, waiting for each takes most of a
 /// snapshot's time.
-const FETCHED_TOGETHER: usize = 32;
+const FETCHED_TOGETHER: usize = 64;
 
 /// The snapshot of a frozen view, as chunks of about 64 KiB to be written one after another; equal states
 /// give equal bytes. Made as it is asked for: no more than a chunk is in memory.
@@ -111,11 +111,10 @@ impl<'a, I: Iterator<Item = Record<'a>>> Chunks<'a, I> {
         if self.fetched.is_empty() {
             let next = self.records.by_ref().take(FETCHED_TOGETHER);
             self.fetched.extend(next);
-            for record in &self.fetched {
-                if let Record::Event { event, .. } = record {
-                    event.fetch();
-                }
-            }
+            Event::fetch(self.fetched.iter().filter_map(|record| match record {
+                Record::Event { event, .. } => Some(*event),
+                _ => None,
+            }));
         }
         self.fetched.pop_front()
     }
