@@ -9,6 +9,7 @@ use std::{
 };
 
 use halley_env::{Disk as _, MemoryDisk};
+use halley_log::{AdminError, shares};
 use tokio::{task::JoinSet, time::Instant};
 
 use crate::{
@@ -24,6 +25,11 @@ use crate::{
 const ALONE: usize = 400;
 /// Those that the others decide meanwhile: enough for two snapshots, behind which they purge.
 const TOGETHER: usize = 120;
+/// How often they are asked for one, at most: fewer than [`ALONE`], so that their snapshot stands among its entries.
+const TOGETHER_TRIES: usize = 360;
+/// For so long a leader is looked for, and so often.
+const LED_WITHIN: Duration = Duration::from_secs(10);
+const ASK_EVERY: Duration = Duration::from_millis(50);
 /// Entries that it may have had decided beyond those that were known of.
 const OWN: u64 = 5;
 /// A snapshot that takes longer does not come.
@@ -31,7 +37,7 @@ const SENT_WITHIN: Duration = Duration::from_secs(5);
 /// Last bytes of every snapshot (`snapshots/layout.rs`).
 const END: &[u8] = b"NSYELLAH";
 
-/// The leader of the cluster's own group, as replica `a` knows it, is struck. One at a time: the others must be a
+/// The leader of the cluster's own group is struck; replica `a` is asked for it first. One at a time: the others must be a
 /// majority.
 pub(crate) async fn strike(broker: &Broker, rng: &SeededRng, name: &'static str, a: usize) {
     if !broker.away.replace(true) {
@@ -40,16 +46,19 @@ pub(crate) async fn strike(broker: &Broker, rng: &SeededRng, name: &'static str,
     }
 }
 
+/// Who leads the cluster's own group, and has just had an entry decided.
+struct Leader {
+    place: usize,
+    committed: u64,
+    /// Key and value that it has set again.
+    setting: (String, String),
+}
+
 async fn strike_leader(broker: &Broker, rng: &SeededRng, name: &'static str, a: usize) {
-    let Some(status) = broker.nodes[a].status().await else {
-        return;
+    let Ok(leader) = tokio::time::timeout(LED_WITHIN, leader(broker, a)).await else {
+        return broker.struck_by(name, "no leader".to_owned(), None);
     };
-    let (Some(meta), Some(setting)) = (status.groups.first(), status.settings.first()) else {
-        return;
-    };
-    let mut nodes = broker.nodes.iter();
-    let led = nodes.position(|node| meta.leader == Some(format!("{node:?}")));
-    let Some(led) = led else { return };
+    let led = leader.place;
     let node = &broker.nodes[led];
     let ways = ways(broker, |from, to| from == led || to == led);
     for (from, to) in &ways {
@@ -57,26 +66,18 @@ async fn strike_leader(broker: &Broker, rng: &SeededRng, name: &'static str, a: 
     }
     let mut unheard = JoinSet::new();
     for _ in 0..ALONE {
-        set_again(&mut unheard, node, setting);
+        unheard.spawn_local(set_again(node, &leader.setting));
     }
-    let others = (0..broker.nodes.len()).filter(|other| *other != led);
-    let others: Vec<_> = others.collect();
-    let mut together = JoinSet::new();
-    for _ in 0..TOGETHER {
-        let other = others[rng.place(others.len())];
-        set_again(&mut together, &broker.nodes[other], setting);
-        tokio::time::sleep(rng.millis(20, 60)).await;
-    }
+    let is_left_behind = decide_without(broker, rng, &leader).await;
     let slow_ms = rng.between(20, 200);
     node.machine.set_slow(slow_ms);
     for (from, to) in ways {
         broker.net.heal(from, to);
     }
     // What it had when it was cut off it may still write down as a snapshot of its own.
-    let own = meta.committed + OWN;
-    let received = received(node, own).await;
+    let own = leader.committed + OWN;
     let mut proof = None;
-    if let Some(path) = received {
+    if is_left_behind && let Some(path) = received(node, own).await {
         tokio::time::sleep(rng.millis(0, slow_ms)).await;
         let crashed = node.crash(Crash::Killed, rng.millis(0, 1_000));
         let went = crashed.proof();
@@ -86,16 +87,65 @@ async fn strike_leader(broker: &Broker, rng: &SeededRng, name: &'static str, a: 
     broker.struck_by(name, format!("n{}", led + 1), proof);
 }
 
-/// An operator sets through `node` what is set already; nobody waits for the answer.
-fn set_again(asked: &mut JoinSet<()>, node: &Node, (key, value): &(String, String)) {
-    let Some((admin, process)) = node.admin() else {
-        return;
-    };
-    let (key, value) = (key.clone(), value.clone());
-    asked.spawn_local(async move {
+/// Waits for a leader; the replicas are asked in turn, from `place` on.
+async fn leader(broker: &Broker, mut place: usize) -> Leader {
+    loop {
+        if let Some(leader) = leader_at(&broker.nodes[place], place).await {
+            return leader;
+        }
+        place = (place + 1) % broker.nodes.len();
+        tokio::time::sleep(ASK_EVERY).await;
+    }
+}
+
+async fn leader_at(node: &Node, place: usize) -> Option<Leader> {
+    let status = node.status().await?;
+    let meta = status.groups.first()?;
+    // Any other setting would be refused: most seeds have smaller shards than an operator may set.
+    let mut settings = status.settings.into_iter();
+    let setting = settings.find(|(key, _)| shares::KEYS.contains(&key.as_str()))?;
+    let leads = meta.leader == Some(format!("{node:?}")) && set_again(node, &setting).await;
+    leads.then_some(Leader {
+        place,
+        committed: meta.committed,
+        setting,
+    })
+}
+
+/// Has the others decide [`TOGETHER`] entries; whether they did. Other faults may take their majority for a while.
+async fn decide_without(broker: &Broker, rng: &SeededRng, leader: &Leader) -> bool {
+    let others = (0..broker.nodes.len()).filter(|other| *other != leader.place);
+    let others: Vec<_> = others.collect();
+    let (mut asked, mut decided) = (JoinSet::new(), 0);
+    for _ in 0..TOGETHER_TRIES {
+        let other = others[rng.place(others.len())];
+        asked.spawn_local(set_again(&broker.nodes[other], &leader.setting));
+        tokio::time::sleep(rng.millis(20, 60)).await;
+        while let Some(answer) = asked.try_join_next() {
+            decided += usize::from(answer.unwrap_or(false));
+        }
+        if decided >= TOGETHER {
+            return true;
+        }
+    }
+    false
+}
+
+/// An operator sets through `node` what is set already; whether that was decided.
+fn set_again(node: &Node, setting: &(String, String)) -> impl Future<Output = bool> + use<> {
+    let (running, (key, value)) = (node.admin(), setting.clone());
+    async move {
+        let Some((admin, process)) = running else {
+            return false;
+        };
         let setting = process.does(admin.set(&key, &value, STATUS_WITHIN));
-        let _whatever_comes = tokio::time::timeout(STATUS_WITHIN, setting).await;
-    });
+        let answer = tokio::time::timeout(STATUS_WITHIN, setting).await;
+        assert!(
+            !matches!(answer, Ok(Err(AdminError::Invalid(_)))),
+            "the fault `install` makes no entries: {answer:?}"
+        );
+        matches!(answer, Ok(Ok(())))
+    }
 }
 
 /// Waits for a whole snapshot of the cluster's own group, under whatever name, that stands above `own`.
