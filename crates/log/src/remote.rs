@@ -9,6 +9,7 @@ mod admin;
 mod current;
 mod follow;
 mod link;
+mod reading;
 
 use std::{
     collections::BTreeMap,
@@ -20,11 +21,11 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::join_all;
 use halley_env::{BoxFuture, Env, Task};
-use halley_shard::{Next, Reply, Revision, ShardId, codec, level};
+use halley_shard::{Reply, Revision, ShardId, codec, level};
 use thiserror::Error;
 
 pub use self::current::Decisions;
-use self::{current::Current, follow::RemoteFollowing, link::Link};
+use self::{current::Current, follow::RemoteFollowing, link::Link, reading::Reading};
 use crate::{
     Cluster, FollowEnd, Following, LogError, ReadAnswer, ReadQuery, ShardLog,
     backoff::Backoff,
@@ -148,7 +149,7 @@ pub enum UpstreamError {
 pub struct RemoteLog {
     link: Arc<Link>,
     task: Mutex<Option<Task>>,
-    /// How far each shard was when it was first read, or in the newest history since. Nothing older is read: this node may have
+    /// How far each shard was when it was first read, or in the newest history or figures since. Nothing older is read: this node may have
     /// given out as much, in this life or an earlier one.
     floors: Mutex<BTreeMap<ShardId, (Cluster, Revision)>>,
     current: Arc<Current>,
@@ -234,7 +235,11 @@ impl RemoteLog {
         }
         let floor = self.barrier(shard, deadline).await?;
         if self.link.cluster() == Some(cluster) {
-            self.floors().insert(shard, (cluster, floor));
+            // Another first reading may have got further meanwhile.
+            let mut floors = self.floors();
+            let known = floors.get(&shard).filter(|(of, _)| *of == cluster);
+            let highest = known.map_or(floor, |(_, known)| floor.max(*known));
+            floors.insert(shard, (cluster, highest));
         }
         Ok(floor)
     }
@@ -407,26 +412,29 @@ impl ShardLog for RemoteLog {
         deadline: Duration,
     ) -> BoxFuture<'_, Result<ReadAnswer, LogError>> {
         Box::pin(async move {
-            let query = query.encode();
             let clock = &self.link.env().clock;
             let ends = clock.monotonic().saturating_add(deadline);
             let at_least = at_least.max(self.floor(shard, deadline).await?);
             let left = ends.saturating_sub(clock.monotonic());
             let cluster = self.link.cluster();
-            let bytes = self
+            let (answer, revision) = self
                 .ask(shard, left, |target, cluster, patience| {
-                    let upstream = self.link.upstream(target);
-                    upstream.read(cluster, shard, query.clone(), at_least, patience)
+                    let reading = Reading {
+                        upstream: self.link.upstream(target),
+                        cluster,
+                        shard,
+                        at_least,
+                        patience,
+                    };
+                    Box::pin(reading.answer(&query))
                 })
                 .await?;
-            let answer = ReadAnswer::decode(&bytes)
-                .map_err(|error| LogError::Unreadable(error.to_string()))?;
-            if let ReadAnswer::History(Next::Items { through, .. }) = &answer
+            if let Some(revision) = revision
                 && let Some((of, floor)) = self.floors().get_mut(&shard)
                 && Some(*of) == cluster
             {
                 // The next upstream that is asked may be behind this one.
-                *floor = (*floor).max(*through);
+                *floor = (*floor).max(revision);
             }
             Ok(answer)
         })

@@ -146,6 +146,8 @@ async fn closing_ends_followers() {
 struct Lagging {
     link: Arc<conformance::Link>,
     barriers: AtomicUsize,
+    /// The next barrier finds the leader at 0, and its answer is slow.
+    is_slow: AtomicBool,
     is_leaving: AtomicBool,
 }
 
@@ -154,6 +156,7 @@ impl Lagging {
         Arc::new(Self {
             link: conformance::Link::new(memory(1), Env::system()),
             barriers: AtomicUsize::new(0),
+            is_slow: AtomicBool::new(false),
             is_leaving: AtomicBool::new(false),
         })
     }
@@ -196,7 +199,13 @@ impl Upstream for Arc<Lagging> {
         _: Duration,
     ) -> BoxFuture<'_, Result<Revision, UpstreamError>> {
         self.barriers.fetch_add(1, Ordering::Relaxed);
-        Box::pin(std::future::ready(Ok(Revision::new(5))))
+        Box::pin(async {
+            if self.is_slow.swap(false, Ordering::Relaxed) {
+                tokio::time::sleep(ms(100)).await;
+                return Ok(Revision::ZERO);
+            }
+            Ok(Revision::new(5))
+        })
     }
 
     fn follow(
@@ -225,34 +234,65 @@ async fn a_started_edge_reads_nothing_behind_the_leader_and_asks_it_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_slow_first_reading_does_not_let_later_ones_go_back() {
+    let lagging = Lagging::new();
+    lagging.is_slow.store(true, Ordering::Relaxed);
+    let log = RemoteLog::new(vec![Arc::new(Arc::clone(&lagging))], Env::system());
+    let query = ReadQuery::Channel(ChannelName::parse("/a").unwrap());
+    let read = || log.read(SHARD, query.clone(), Revision::ZERO, ms(500));
+    let _first_ones = tokio::join!(read(), read());
+    assert_eq!(lagging.barriers.load(Ordering::Relaxed), 2);
+    let later = read().await;
+    assert!(matches!(later, Err(LogError::Behind { .. })), "{later:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn no_history_is_older_than_one_that_another_upstream_gave() {
+    is_not_answered_by_one_that_is_behind(ReadQuery::History {
+        channel: ChannelName::parse("/a").unwrap(),
+        start: HistoryStart::Latest,
+        budget: Budget {
+            items: 1,
+            bytes: 1,
+            scanned: 1,
+        },
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_figures_are_older_than_those_that_another_upstream_gave() {
+    let channel = ChannelName::parse("/a").unwrap();
+    is_not_answered_by_one_that_is_behind(ReadQuery::Channel(channel)).await;
+    is_not_answered_by_one_that_is_behind(ReadQuery::Channels {
+        after: None,
+        pattern: None,
+        count: 1,
+    })
+    .await;
+}
+
+async fn is_not_answered_by_one_that_is_behind(query: ReadQuery) {
     let (log, links) = linked(&[1, 1]);
-    let history = async || {
-        let query = ReadQuery::History {
-            channel: ChannelName::parse("/a").unwrap(),
-            start: HistoryStart::Latest,
-            budget: Budget {
-                items: 1,
-                bytes: 1,
-                scanned: 1,
-            },
-        };
-        log.read(SHARD, query, Revision::ZERO, ms(5_000)).await
-    };
-    assert!(history().await.is_ok());
-    // It takes a revision, at the first upstream alone.
-    let cut = Command::Cut {
+    let read = || log.read(SHARD, query.clone(), Revision::ZERO, ms(5_000));
+    assert!(read().await.is_ok());
+    take_a_revision(&*log).await;
+    assert!(read().await.is_ok());
+    links[0].replace(None);
+    let older = read().await;
+    assert!(matches!(older, Err(LogError::Behind { .. })), "{older:?}");
+    take_a_revision(&*log).await;
+    assert!(read().await.is_ok(), "the other one has caught up");
+}
+
+/// At the one upstream that is asked.
+async fn take_a_revision(log: &dyn ShardLog) {
+    let cut = codec::encode_command(&Command::Cut {
         secret: [0; 16],
         places: Vec::new(),
-    };
-    let made = log
-        .submit(SHARD, codec::encode_command(&cut), ms(5_000))
-        .await;
+    });
+    let made = log.submit(SHARD, cut, ms(5_000)).await;
     assert!(matches!(made, Ok(Reply::Common(_))), "{made:?}");
-    assert!(history().await.is_ok());
-    links[0].replace(None);
-    let older = history().await;
-    assert!(older.is_err(), "{older:?}");
 }
 
 /// A log whose cluster has revoked something, and which may be cut off from it.
