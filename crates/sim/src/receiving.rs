@@ -25,7 +25,7 @@ use crate::{
 const ALONE: usize = 400;
 /// Those that the others decide meanwhile: enough for two snapshots, behind which they purge.
 const TOGETHER: usize = 120;
-/// How often they are asked for one, at most: fewer than [`ALONE`], so that their snapshot stands among its entries.
+/// How often they are asked for one, at most: fewer than [`ALONE`], so that their snapshot stands among its entries as a rule.
 const TOGETHER_TRIES: usize = 360;
 /// For so long a leader is looked for, and so often.
 const LED_WITHIN: Duration = Duration::from_secs(10);
@@ -68,14 +68,16 @@ async fn strike_leader(broker: &Broker, rng: &SeededRng, name: &'static str, a: 
     for _ in 0..ALONE {
         unheard.spawn_local(set_again(node, &leader.setting));
     }
-    let is_left_behind = decide_without(broker, rng, &leader).await;
+    // What it had when it was cut off it may still write down as a snapshot of its own.
+    let own = leader.committed + OWN;
+    let decided = decide_without(broker, rng, &leader).await;
+    // The end of another fault may have healed its ways.
+    let is_left_behind = decided && snapshot_above(node, own).is_none();
     let slow_ms = rng.between(20, 200);
     node.machine.set_slow(slow_ms);
     for (from, to) in ways {
         broker.net.heal(from, to);
     }
-    // What it had when it was cut off it may still write down as a snapshot of its own.
-    let own = leader.committed + OWN;
     let mut proof = None;
     if is_left_behind && let Some(path) = received(node, own).await {
         tokio::time::sleep(rng.millis(0, slow_ms)).await;
@@ -152,15 +154,19 @@ fn set_again(node: &Node, setting: &(String, String)) -> impl Future<Output = bo
 async fn received(node: &Node, own: u64) -> Option<PathBuf> {
     let deadline = Instant::now() + SENT_WITHIN;
     while Instant::now() < deadline {
-        let disk = node.disk();
-        let files = disk.files().into_iter().map(|(path, _)| path);
-        let mut above = files.filter(|path| index(path).is_some_and(|index| index > own));
-        if let Some(path) = above.find(|path| is_whole(&disk, path).unwrap_or(false)) {
+        if let Some(path) = snapshot_above(node, own) {
             return Some(path);
         }
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     None
+}
+
+fn snapshot_above(node: &Node, own: u64) -> Option<PathBuf> {
+    let disk = node.disk();
+    let files = disk.files().into_iter().map(|(path, _)| path);
+    let mut above = files.filter(|path| index(path).is_some_and(|index| index > own));
+    above.find(|path| is_whole(&disk, path).unwrap_or(false))
 }
 
 /// Where a snapshot of the cluster's own group stands, by the name of its file.
