@@ -1,6 +1,6 @@
 //! One reading at one upstream, with the revision that later readings must not be behind.
 //!
-//! Invariant: a copy that has reached that revision gives no older history or figures than this answer has.
+//! Invariant: a copy that has reached that revision has had every event that this answer gives or counts.
 
 use std::time::Duration;
 

@@ -2,7 +2,10 @@
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use halley_shard::{Budget, ChannelName, ClusterId, Command, Settings, ShardCount};
+use halley_shard::{
+    Budget, ChannelName, ClusterId, Command, Content, Origin, ProducerId, Publication, Settings,
+    ShardCount, Stamp,
+};
 
 use super::*;
 use crate::{
@@ -276,23 +279,44 @@ async fn is_not_answered_by_one_that_is_behind(query: ReadQuery) {
     let (log, links) = linked(&[1, 1]);
     let read = || log.read(SHARD, query.clone(), Revision::ZERO, ms(5_000));
     assert!(read().await.is_ok());
-    take_a_revision(&*log).await;
-    assert!(read().await.is_ok());
+    publish(&*log).await;
+    let newer = read().await.unwrap();
+    assert_ne!(next_offset(&newer), Some(1));
     links[0].replace(None);
     let older = read().await;
     assert!(matches!(older, Err(LogError::Behind { .. })), "{older:?}");
-    take_a_revision(&*log).await;
-    assert!(read().await.is_ok(), "the other one has caught up");
+    // The other one catches up.
+    publish(&*log).await;
+    assert_eq!(next_offset(&read().await.unwrap()), next_offset(&newer));
 }
 
-/// At the one upstream that is asked.
-async fn take_a_revision(log: &dyn ShardLog) {
-    let cut = codec::encode_command(&Command::Cut {
-        secret: [0; 16],
-        places: Vec::new(),
+/// Of the one channel, where `answer` has figures.
+fn next_offset(answer: &ReadAnswer) -> Option<u64> {
+    let info = match answer {
+        ReadAnswer::Channel(info) => info.as_ref(),
+        ReadAnswer::Channels(page) => page.channels.first(),
+        _ => return None,
+    };
+    Some(info.map_or(1, |info| info.next_offset.get()))
+}
+
+/// An event of `/a`, at the one upstream that is asked.
+async fn publish(log: &dyn ShardLog) {
+    let command = codec::encode_command(&Command::Publish {
+        stamp: Stamp {
+            producer: ProducerId([1; 16]),
+            sequence: 1,
+            previous: None,
+            origin: Origin::Node,
+        },
+        publications: vec![Publication {
+            channel: ChannelName::parse("/a").unwrap(),
+            content: Content::default(),
+            key: None,
+        }],
     });
-    let made = log.submit(SHARD, cut, ms(5_000)).await;
-    assert!(matches!(made, Ok(Reply::Common(_))), "{made:?}");
+    let made = log.submit(SHARD, command, ms(5_000)).await;
+    assert!(matches!(made, Ok(Reply::Published(_))), "{made:?}");
 }
 
 /// A log whose cluster has revoked something, and which may be cut off from it.
