@@ -168,7 +168,7 @@ impl Node {
             fatal,
             brim: Arc::default(),
         };
-        let ends = Self::log_ends(&ground.wal);
+        let ends = Self::log_ends(&ground.wal, &ground.snapshots);
         let formation = Self::formation(&config, &identity, &ground, founds);
         let node = Arc::new(Self {
             submitter: Submitter::new(asker.clone(), env.clone()),

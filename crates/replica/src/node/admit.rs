@@ -10,7 +10,7 @@ use std::{
 };
 
 use halley_shard::level;
-use halley_store::{GroupId, Wal};
+use halley_store::{GroupId, Snapshots, Wal};
 use openraft::EntryPayload;
 
 use super::{Node, begin::META, held};
@@ -20,16 +20,19 @@ use crate::{
     limits,
     meta::{About, MetaCommand, MetaRefusal, MetaReply},
     question::{Ask, Say, StartForm},
-    raft::{Entry, log::GroupLog},
+    raft::{Entry, log::GroupLog, machine::described},
 };
 
 impl Node {
-    /// The places of the newest entries of all groups on this disk.
-    pub(super) fn log_ends(wal: &Wal) -> BTreeMap<u16, LogMark> {
+    /// The places of the newest entries of all groups on this disk. Those of an installed snapshot are acknowledged before the log
+    /// says that it goes on behind it.
+    pub(super) fn log_ends(wal: &Wal, snapshots: &Snapshots) -> BTreeMap<u16, LogMark> {
         let groups = 0..=halley_shard::limits::SHARDS_MAX;
         let ends = groups.filter_map(|group| {
             let log = GroupLog::new(wal.clone(), GroupId(group));
-            let last = log.furthest().ok().flatten()?;
+            let snapshot = snapshots.newest(GroupId(group));
+            let in_snapshot = snapshot.and_then(|file| described(file).ok()?.meta.last_log_id);
+            let last = log.furthest().ok().flatten().max(in_snapshot)?;
             let mark = LogMark {
                 term: last.leader_id.term,
                 index: last.index,
@@ -253,5 +256,63 @@ fn announced(entry: &Entry) -> Option<MetaCommand> {
     match &entry.payload {
         EntryPayload::Normal(payload) => MetaCommand::decode(&payload.0).ok(),
         EntryPayload::Blank | EntryPayload::Membership(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use halley_env::{Disk, InlineSpawn, MemoryDisk};
+    use halley_store::WalConfig;
+    use openraft::{
+        storage::{IOFlushed, RaftLogStorage as _},
+        vote::RaftLeaderId as _,
+    };
+
+    use super::*;
+    use crate::raft::{
+        LeaderId, LogId, SnapshotMeta, StoredMembership,
+        message::{self, SnapshotForm},
+    };
+
+    #[tokio::test]
+    async fn a_disk_is_as_far_as_the_snapshot_that_it_has_installed() {
+        let disk: Arc<dyn Disk> = MemoryDisk::new();
+        let config = WalConfig {
+            directory: "/log".into(),
+            segment_bytes: 1024 * 1024,
+            cache_bytes: 1024,
+        };
+        let wal = Wal::open(Arc::clone(&disk), &InlineSpawn, config, Box::new(|_| ()));
+        let wal = wal.expect("a new log opens");
+        let snapshots = Snapshots::open(disk, "/snapshots".into()).expect("a directory");
+        let place = |term, index| LogId::new(LeaderId::new(term, 1), index);
+        let end = |group| {
+            let mark = Node::log_ends(&wal, &snapshots).remove(&group)?;
+            Some((mark.term, mark.index))
+        };
+        // Group, entries of its log, its snapshot, and its end before and after that is installed.
+        for (group, entries, at, before, after) in [
+            (0, 6, place(2, 15), Some((1, 5)), (2, 15)),
+            (1, 6, place(1, 3), Some((1, 5)), (1, 5)),
+            (2, 0, place(1, 3), None, (1, 3)),
+        ] {
+            let entries = (0..entries).map(|index| Entry {
+                log_id: place(1, index),
+                payload: EntryPayload::Blank,
+            });
+            let mut log = GroupLog::new(wal.clone(), GroupId(group));
+            let appended = log.append(entries, IOFlushed::noop()).await;
+            appended.expect("entries in order");
+            let head = SnapshotForm::from(&SnapshotMeta {
+                last_log_id: Some(at),
+                last_membership: StoredMembership::default(),
+            });
+            let writer = snapshots.create(GroupId(group), at.index, message::encode(&head));
+            let received = writer.expect("begins").finish_beside().expect("ends");
+            assert_eq!(end(group), before);
+            let installed = snapshots.install(GroupId(group), &received);
+            installed.expect("it counts");
+            assert_eq!(end(group), Some(after));
+        }
     }
 }
