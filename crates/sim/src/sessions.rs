@@ -28,11 +28,11 @@ pub(crate) async fn run(broker: Rc<Broker>, number: u64) -> Result<(), String> {
     let confirms = number.is_multiple_of(2);
     let rng = SeededRng::new(broker.plan.seed ^ (0x7365_7373 + number));
     let mut client = Client::begin(Rc::clone(&broker), rng, (confirms, number >= 2)).await;
-    while !broker.calm() {
+    while !broker.silence.is_over() {
         client.ask(WAIT).await?;
         client.pause().await;
     }
-    // Faults are over: everything comes.
+    // Faults are over, and nothing more is published: everything comes.
     while !client.ask(2 * WAIT).await? || client.failed {}
     client.member = None;
     client.has_all().await

@@ -52,6 +52,11 @@ impl Silence {
         self.begun.get()
     }
 
+    /// Whether everything was said and acknowledged.
+    pub(crate) fn is_over(&self) -> bool {
+        self.over.get()
+    }
+
     /// Completes once it has begun.
     pub(crate) async fn beginning(&self) {
         self.when(&self.begun).await;
