@@ -24,10 +24,10 @@ use tokio::{sync::Notify, time::Instant};
 
 use crate::{plan::Plan, process::Process, seeded::SeededRng};
 
-/// Whether the cable is in, and how often it was pulled.
+/// How many faults keep the cable out, and how often it was pulled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct State {
-    out: bool,
+    out: u32,
     pulls: u64,
 }
 
@@ -61,7 +61,7 @@ impl Cable {
             let mut pulled = pin!(self.pulled.notified());
             pulled.as_mut().enable();
             let state = self.state();
-            if state.out || state.pulls != pulls {
+            if state.out > 0 || state.pulls != pulls {
                 self.loses();
                 return;
             }
@@ -127,7 +127,7 @@ impl Link {
     pub(crate) fn pull(&self) {
         self.cable.change(|state| {
             *state = State {
-                out: true,
+                out: state.out + 1,
                 pulls: state.pulls + 1,
             }
         });
@@ -143,9 +143,9 @@ impl Link {
         self.cable.change(|state| state.pulls += 1);
     }
 
-    /// Plugs it in again.
+    /// Takes back one [`Link::pull`].
     pub(crate) fn plug(&self) {
-        self.cable.change(|state| state.out = false);
+        self.cable.change(|state| state.out -= 1);
     }
 
     fn delay(&self) -> Duration {
@@ -164,10 +164,10 @@ impl Link {
     {
         let before = self.cable.state();
         let there = self.there();
-        if before.out {
+        if before.out > 0 {
             self.cable.loses();
         }
-        let Some((log, process)) = there.filter(|_| !before.out) else {
+        let Some((log, process)) = there.filter(|_| before.out == 0) else {
             return Err(UpstreamError::Unreachable("nobody is there".to_owned()));
         };
         let passing = async {
@@ -278,7 +278,7 @@ impl Upstream for Link {
             let cable = Arc::clone(&self.cable);
             let before = cable.state();
             let lost = || FollowEnd::Lost("nobody is there".to_owned());
-            let there = self.there().filter(|_| !before.out);
+            let there = self.there().filter(|_| before.out == 0);
             let (log, process) = there.ok_or_else(lost)?;
             // As the peer listener does: who knows no cluster yet has nothing to follow.
             log.cluster().ok_or_else(lost)?;

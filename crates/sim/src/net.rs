@@ -61,9 +61,11 @@ struct Plug {
     process: Arc<Process>,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+/// Faults overlap: each takes back only what it did itself.
+#[derive(Debug, Default)]
 struct Way {
-    cut: Option<Instant>,
+    /// Since when it is cut, and by how many faults.
+    cut: Option<(Instant, u32)>,
     slow_ms: u64,
 }
 
@@ -79,7 +81,8 @@ impl State {
     }
 
     fn cut(&self, from: usize, to: usize) -> Option<Instant> {
-        self.ways.get(&(from, to)).and_then(|way| way.cut)
+        let (since, _) = self.ways.get(&(from, to))?.cut?;
+        Some(since)
     }
 }
 
@@ -132,19 +135,27 @@ impl Net {
     pub(crate) fn cut(&self, from: usize, to: usize) {
         self.change(|state| {
             let way = state.ways.entry((from, to)).or_default();
-            way.cut = way.cut.or_else(|| Some(Instant::now()));
+            let (_, faults) = way.cut.get_or_insert_with(|| (Instant::now(), 0));
+            *faults += 1;
         });
     }
 
     /// Whatever passes from `from` to `to` takes up to `slow_ms` longer.
     pub(crate) fn slow(&self, from: usize, to: usize, slow_ms: u64) {
-        self.change(|state| state.ways.entry((from, to)).or_default().slow_ms = slow_ms);
+        self.change(|state| state.ways.entry((from, to)).or_default().slow_ms += slow_ms);
     }
 
-    /// `from` reaches `to` again as it should.
+    /// Takes back one [`Net::slow`].
+    pub(crate) fn speed_up(&self, from: usize, to: usize, slow_ms: u64) {
+        self.change(|state| state.ways.entry((from, to)).or_default().slow_ms -= slow_ms);
+    }
+
+    /// Takes back one [`Net::cut`].
     pub(crate) fn heal(&self, from: usize, to: usize) {
         self.change(|state| {
-            state.ways.remove(&(from, to));
+            let way = state.ways.entry((from, to)).or_default();
+            let (since, faults) = way.cut.expect("only what was cut is healed");
+            way.cut = (faults > 1).then_some((since, faults - 1));
         });
     }
 
@@ -421,5 +432,23 @@ impl Peers for Cable {
             let is_gone = arrives && self.find(to).is_err();
             is_gone && self.net.passes(to, self.own).await
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_way_is_cut_until_the_last_of_its_cuts_has_ended() {
+        let net = Net::new(SeededRng::new(1), 0, 0, 0);
+        net.cut(0, 1);
+        net.cut(0, 1);
+        net.slow(0, 1, 100);
+        net.speed_up(0, 1, 100);
+        net.heal(0, 1);
+        assert!(net.stops(0, 1));
+        net.heal(0, 1);
+        assert!(!net.stops(0, 1));
     }
 }

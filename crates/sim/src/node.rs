@@ -412,7 +412,7 @@ impl Node {
             return Ok(false);
         };
         let disk = self.disk();
-        self.machine.set_slow(0);
+        self.machine.speed_up();
         let stopping = async {
             process.does(replica.hand_over(HAND_OVER_WITHIN)).await;
             let running = self.leave();

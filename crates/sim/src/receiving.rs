@@ -71,10 +71,10 @@ async fn strike_leader(broker: &Broker, rng: &SeededRng, name: &'static str, a: 
     // What it had when it was cut off it may still write down as a snapshot of its own.
     let own = leader.committed + OWN;
     let decided = decide_without(broker, rng, &leader).await;
-    // The end of another fault may have healed its ways.
+    // It may have been further than was known.
     let is_left_behind = decided && snapshot_above(node, own).is_none();
     let slow_ms = rng.between(20, 200);
-    node.machine.set_slow(slow_ms);
+    let _slow = node.machine.slow_down(slow_ms);
     for (from, to) in ways {
         broker.net.heal(from, to);
     }
@@ -85,7 +85,6 @@ async fn strike_leader(broker: &Broker, rng: &SeededRng, name: &'static str, a: 
         let went = crashed.proof();
         proof = went.map(|went| format!("{} was received: {went}", path.display()));
     }
-    node.machine.set_slow(0);
     broker.struck_by(name, format!("n{}", led + 1), proof);
 }
 

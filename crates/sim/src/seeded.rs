@@ -3,7 +3,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError, TryLockError,
+        Arc, Mutex, MutexGuard, PoisonError, TryLockError, Weak,
         atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
     },
     time::Duration,
@@ -85,8 +85,8 @@ pub(crate) struct Machine {
     running: SystemClock,
     /// How far its calendar is off, milliseconds.
     off_ms: AtomicI64,
-    /// How long its disk takes for a piece of work, milliseconds.
-    slow_ms: AtomicU64,
+    /// How long its disk takes for a piece of work by each fault that slows it, milliseconds. The longest counts.
+    slow_ms: Mutex<Vec<Weak<u64>>>,
     slowed: AtomicU64,
     misread: AtomicU64,
 }
@@ -97,7 +97,7 @@ impl Machine {
         Arc::new(Self {
             running: SystemClock::new(),
             off_ms: AtomicI64::new(0),
-            slow_ms: AtomicU64::new(0),
+            slow_ms: Mutex::default(),
             slowed: AtomicU64::new(0),
             misread: AtomicU64::new(0),
         })
@@ -108,9 +108,21 @@ impl Machine {
         self.off_ms.store(off_ms, Ordering::Relaxed);
     }
 
-    /// The disk takes so long from now on, milliseconds.
-    pub(crate) fn set_slow(&self, slow_ms: u64) {
-        self.slow_ms.store(slow_ms, Ordering::Relaxed);
+    /// The disk takes at least so many milliseconds while what is returned lives.
+    #[must_use]
+    pub(crate) fn slow_down(&self, slow_ms: u64) -> Arc<u64> {
+        let fault = Arc::new(slow_ms);
+        self.slow_ms().push(Arc::downgrade(&fault));
+        fault
+    }
+
+    /// The disk takes no time, whatever has slowed it so far.
+    pub(crate) fn speed_up(&self) {
+        self.slow_ms().clear();
+    }
+
+    fn slow_ms(&self) -> MutexGuard<'_, Vec<Weak<u64>>> {
+        self.slow_ms.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Pieces of work that its disk took time for so far.
@@ -129,7 +141,8 @@ impl Machine {
     }
 
     fn slow(&self) -> Duration {
-        Duration::from_millis(self.slow_ms.load(Ordering::Relaxed))
+        let longest = self.slow_ms().iter().filter_map(Weak::upgrade).max();
+        Duration::from_millis(longest.map_or(0, |slow_ms| *slow_ms))
     }
 }
 

@@ -108,9 +108,9 @@ pub(crate) async fn slow_disk(broker: &Broker, rng: &SeededRng, name: &'static s
     let slow_ms = rng.between(2, 400);
     let machine = &broker.nodes[a].machine;
     let before = machine.slowed();
-    machine.set_slow(slow_ms);
+    let slow = machine.slow_down(slow_ms);
     tokio::time::sleep(rng.millis(100, 4_000)).await;
-    machine.set_slow(0);
+    drop(slow);
     let late = machine.slowed() - before;
     let proof = (late > 0).then(|| format!("{late} pieces of work were late"));
     broker.struck_by(name, format!("n{} {slow_ms} ms", a + 1), proof);
@@ -279,7 +279,7 @@ pub(crate) async fn slow_way(
     let before = broker.net.late(a, b);
     broker.net.slow(a, b, slow_ms);
     tokio::time::sleep(rng.millis(100, 5_000)).await;
-    broker.net.heal(a, b);
+    broker.net.speed_up(a, b, slow_ms);
     let late = broker.net.late(a, b) - before;
     let proof = (late > 0).then(|| format!("{late} messages were late"));
     let target = format!("n{} hears n{} {slow_ms} ms late", b + 1, a + 1);
