@@ -299,8 +299,9 @@ async fn propose(flying: Flying, group: &Group, time: &ShardTime) {
     };
     let entry = codec::encode_entry_of(time, flying.commands());
     // Planted: see docs/internals/planted-bugs.md.
-    #[cfg(halley_bug = "fanout_before_commit")]
-    group.machine.apply(entry.clone());
+    if cfg!(halley_bug = "fanout_before_commit") {
+        group.machine.apply(entry.clone());
+    }
     group.propose(entry, |answer| flying.answer(answer)).await;
 }
 

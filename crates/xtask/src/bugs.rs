@@ -1,27 +1,26 @@
-//! Planted bugs, each built into the simulator and looked for: `cargo xtask bugs`.
+//! Planted bugs, each looked for with the simulator: `cargo xtask bugs`.
 //!
-//! Invariant: a bug exists only where the compiler is given its name (`--cfg halley_bug="…"`), which only
-//! [`compile`] does, and only for the project's own crates; a seed that finds one holds without it.
+//! Invariant: a seed that finds a bug holds without it.
 
 #![allow(
     clippy::disallowed_methods,
     reason = "how long a bug takes to find is measured by the wall"
 )]
 
+mod simulator;
+
 use std::{
     collections::{BTreeSet, VecDeque},
     ffi::OsString,
-    path::{Path, PathBuf},
-    process::{Child, Command, ExitCode, Stdio},
+    path::Path,
+    process::{Child, Command, Stdio},
     time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, bail};
 
-use crate::run::{cargo, files, target};
+use crate::run::files;
 
-/// Names the bug to a compiler that runs under [`compile`].
-const PLANTED: &str = "HALLEY_PLANTED_BUG";
 /// Processes at once.
 const PROCESSES: usize = 2;
 /// A run that takes longer by the wall proves nothing: it may go round in circles, or the machine may be busy.
@@ -46,22 +45,6 @@ struct Found {
     message: String,
 }
 
-/// Where `rustc` is told of a bug: this program itself, called by cargo under a name of the bug's own, in the place
-/// of the compiler of the project's crates. `None` when it is called as a chore.
-pub(crate) fn compile() -> Option<ExitCode> {
-    let bug = std::env::var(PLANTED).ok()?;
-    let mut words = std::env::args_os().skip(1);
-    let mut compiler = Command::new(words.next()?);
-    compiler.args(words);
-    compiler.arg("--cfg").arg(format!("halley_bug=\"{bug}\""));
-    let succeeded = compiler.status().is_ok_and(|status| status.success());
-    Some(if succeeded {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    })
-}
-
 /// Looks for every bug among the usual number of seeds.
 pub(crate) fn all() -> anyhow::Result<()> {
     run(&Arguments {
@@ -77,13 +60,13 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         bail!("no bug is called {unknown}; there are {planted:?}");
     }
     let chosen = |name: &&String| arguments.only.is_empty() || arguments.only.contains(*name);
+    let simulator = simulator::build()?;
     let mut seeds = Vec::new();
     let mut missed = Vec::new();
     println!("name | seeds to find | found by | seconds");
     for bug in planted.iter().filter(chosen) {
-        let simulator = build(Some(bug))?;
         let start = Instant::now();
-        let found = sweep(&simulator, arguments.seeds)?;
+        let found = sweep(&simulator, Some(bug), arguments.seeds)?;
         let seconds = start.elapsed().as_secs_f64();
         match found {
             Some(Found { seed, message }) => {
@@ -101,7 +84,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     }
     seeds.sort_unstable();
     let last = seeds.last().copied().unwrap_or(0);
-    if let Some(Found { seed, message }) = sweep(&build(None)?, last)? {
+    if let Some(Found { seed, message }) = sweep(&simulator, None, last)? {
         bail!("seed {seed} fails without a bug: {message}");
     }
     println!("without a bug seeds 1 to {last} hold");
@@ -118,7 +101,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
 pub(crate) fn planted() -> anyhow::Result<BTreeSet<String>> {
     let mut names = BTreeSet::new();
     for path in files(".rs")? {
-        if path.starts_with("crates/xtask") {
+        if !may_have_bugs(&path) {
             continue;
         }
         let text = std::fs::read_to_string(&path)?;
@@ -132,60 +115,19 @@ pub(crate) fn planted() -> anyhow::Result<BTreeSet<String>> {
     Ok(names)
 }
 
-/// The folder of everything that is built here, so that the usual builds stay as they are.
-fn folder() -> PathBuf {
-    target().join("bugs")
-}
-
-/// The simulator with `bug` in it, or without any. Cargo keeps what each wrapper has made apart by the wrapper's path, and
-/// uses one for the project's crates only: the libraries are built once.
-fn build(bug: Option<&str>) -> anyhow::Result<PathBuf> {
-    let folder = folder();
-    let mut building = cargo(&["build", "--quiet", "--profile", "proof"]);
-    building.args(["--package", "halley-sim"]);
-    building.args(["--config", "profile.proof.debug=0"]);
-    // Raft's own assertions find some of them first.
-    building.args([
-        "--config",
-        "profile.proof.package.openraft.debug-assertions=true",
-    ]);
-    building.env("CARGO_TARGET_DIR", &folder);
-    building.env("CARGO_INCREMENTAL", "0");
-    if let Some(bug) = bug {
-        building.env(PLANTED, bug);
-        building.env("RUSTC_WORKSPACE_WRAPPER", wrapper(&folder, bug)?);
-    }
-    let status = building.status().context("cannot start cargo")?;
-    if !status.success() {
-        bail!("the simulator does not build with {bug:?}: {status}");
-    }
-    // The next build takes its place.
-    let kept = folder.join(format!("halley-sim-{}", bug.unwrap_or("without")));
-    std::fs::copy(folder.join("proof/halley-sim"), &kept)?;
-    Ok(kept)
-}
-
-/// This program, under a name of the bug's own.
-fn wrapper(folder: &Path, bug: &str) -> anyhow::Result<PathBuf> {
-    let wrappers = folder.join("wrappers");
-    std::fs::create_dir_all(&wrappers)?;
-    let wrapper = wrappers.join(bug);
-    if wrapper.symlink_metadata().is_ok() {
-        std::fs::remove_file(&wrapper)?;
-    }
-    std::os::unix::fs::symlink(std::env::current_exe()?, &wrapper)?;
-    Ok(wrapper)
+fn may_have_bugs(path: &Path) -> bool {
+    path.extension().is_some_and(|ending| ending == "rs") && !path.starts_with("crates/xtask")
 }
 
 /// Runs seeds from 1 to `last`, some at a time, until one fails: the first that does.
-fn sweep(simulator: &Path, last: u64) -> anyhow::Result<Option<Found>> {
+fn sweep(simulator: &Path, bug: Option<&str>, last: u64) -> anyhow::Result<Option<Found>> {
     let mut running = VecDeque::new();
     let mut waiting = 1..=last;
     loop {
         while running.len() < PROCESSES
             && let Some(seed) = waiting.next()
         {
-            running.push_back((seed, Run::start(simulator, seed)?));
+            running.push_back((seed, Run::start(simulator, bug, seed)?));
         }
         let Some((seed, run)) = running.pop_front() else {
             return Ok(None);
@@ -205,9 +147,10 @@ struct Run {
 }
 
 impl Run {
-    fn start(simulator: &Path, seed: u64) -> anyhow::Result<Self> {
+    fn start(simulator: &Path, bug: Option<&str>, seed: u64) -> anyhow::Result<Self> {
         let mut child = Command::new(simulator)
             .args([OsString::from("--seed"), seed.to_string().into()])
+            .env(simulator::PLANTED, bug.unwrap_or_default())
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::piped())

@@ -84,9 +84,6 @@ enum Chore {
 }
 
 fn main() -> ExitCode {
-    if let Some(compiled) = bugs::compile() {
-        return compiled;
-    }
     if let Some(error) = image::stand_in() {
         eprintln!("{error:#}");
         return ExitCode::FAILURE;
