@@ -240,6 +240,13 @@ impl Node {
             .map(|running| Arc::clone(&running.replica) as _)
     }
 
+    /// Whether it says that it counts in a majority.
+    pub(crate) fn votes(&self) -> bool {
+        let running = self.running.borrow();
+        let mut checks = running.iter().flat_map(|running| running.replica.checks());
+        checks.any(|check| check.name == "vote" && check.ok)
+    }
+
     /// What it waits for to be ready; `None` when it is.
     pub(crate) fn waits_for(&self) -> Option<String> {
         let running = self.running.borrow();

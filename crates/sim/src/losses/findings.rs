@@ -2,7 +2,7 @@
 //!
 //! Invariant: what was not to be seen is not recorded.
 
-use std::{collections::BTreeSet, path::PathBuf};
+use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
 use halley_checker::history::{Disk as Lost, Finding};
 use halley_env::Disk as _;
@@ -10,6 +10,8 @@ use tokio::time::Instant;
 
 use super::{FOUND_WITHIN, LOOK_EVERY, Losing};
 use crate::lineage::DATA;
+
+const VOTE_LOOK_EVERY: Duration = Duration::from_millis(10);
 
 impl Losing {
     /// Notes the node's own terms: its disk is lost right after. A node that does not answer has none that are known.
@@ -73,27 +75,33 @@ impl Losing {
 
     /// What the node makes of the copy; `None` while that is open, as when there is nobody to ask.
     pub(super) async fn found_old(&self, id: u64) -> Option<Finding> {
+        // A copy that was let vote loses its vote again when it announces itself: one election may lie between.
+        let votes = async {
+            while !self.broker.nodes[self.node].votes() {
+                tokio::time::sleep(VOTE_LOOK_EVERY).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = votes => Some(Finding::Unnoticed),
+            refused = self.is_refused(id) => refused.then_some(Finding::Refused),
+        }
+    }
+
+    /// Whether the node says in time that its disk is an old copy.
+    async fn is_refused(&self, id: u64) -> bool {
         let deadline = Instant::now() + FOUND_WITHIN;
         let node = &self.broker.nodes[self.node];
-        loop {
+        while Instant::now() < deadline {
             self.look(id).await;
-            let waits = node.waits_for();
-            if let Some(status) = node.status().await {
-                let says = |what: &str| status.notices.iter().any(|notice| notice.contains(what));
-                if says("an old copy of the disk") {
-                    return Some(Finding::Refused);
-                }
-                let undecided = says("asks the other voters") || says("knows no voter");
-                let same = self.voter(&status) == Some(id);
-                if waits.is_none() && same && !undecided && Instant::now() > deadline {
-                    return Some(Finding::Unnoticed);
-                }
-            }
-            if Instant::now() > deadline + LOOK_EVERY {
-                return None;
+            let status = node.status().await;
+            let mut notices = status.iter().flat_map(|status| &status.notices);
+            if notices.any(|notice| notice.contains("an old copy of the disk")) {
+                return true;
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }
+        false
     }
 
     /// What the node has put aside of its disk so far.
