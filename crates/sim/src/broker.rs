@@ -61,7 +61,7 @@ pub(crate) struct Broker {
     pub(crate) over: Cell<bool>,
     /// Some replica's calendar is wrong.
     pub(crate) stepped: Cell<bool>,
-    /// A leader is away to be sent a snapshot when it is back.
+    /// A replica is away, to be sent a snapshot when it is back.
     pub(crate) away: Cell<bool>,
     pub(crate) silence: Silence,
     /// The highest revision of each shard that was acknowledged.

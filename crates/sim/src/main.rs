@@ -13,6 +13,8 @@
 mod agreement;
 mod broker;
 mod edges;
+mod entries;
+mod lagging;
 mod lineage;
 mod link;
 mod losses;

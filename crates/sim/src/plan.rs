@@ -9,6 +9,9 @@ use crate::{seeded::SeededRng, storm::FAULTS};
 
 /// More than the events of a whole run have.
 const AMPLE_BYTES: u64 = 64 << 20;
+/// The last kinds of [`FAULTS`], `install` and `lag`, need a short log: what seeds each one's own generator, and how many of a
+/// hundred runs have it.
+const SNAPSHOT_FAULTS: [(u64, u64); 2] = [(0x696e_7374, 25), (0x6c61_6767, 15)];
 
 /// Everything that is decided before a run begins.
 #[derive(Clone, Debug)]
@@ -70,11 +73,14 @@ pub(crate) struct Plan {
 impl Plan {
     /// The plan of a seed.
     pub(crate) fn of(seed: u64) -> Self {
-        let mut plan = Self::without_install(seed);
-        // A generator of its own: seeds without it are what they were before there was such a fault.
-        let rng = SeededRng::new(seed ^ 0x696e_7374);
-        if rng.chance(25) {
-            *plan.weights.last_mut().expect("there are kinds") = rng.between(5, 20);
+        let mut plan = Self::without_snapshot_faults(seed);
+        for (salt, percent) in SNAPSHOT_FAULTS {
+            let rng = SeededRng::new(seed ^ salt);
+            if !rng.chance(percent) {
+                plan.weights.push(0);
+                continue;
+            }
+            plan.weights.push(rng.between(5, 20));
             // Snapshots are sent to whoever was away for a few seconds.
             plan.keeping.log_entries = rng.between(1, 8);
             plan.keeping.snapshot_bytes = 512;
@@ -86,8 +92,8 @@ impl Plan {
         plan
     }
 
-    /// The same, in which nobody is struck between receiving a snapshot and installing it: the last kind has no weight.
-    fn without_install(seed: u64) -> Self {
+    /// The same, without weights for [`SNAPSHOT_FAULTS`].
+    fn without_snapshot_faults(seed: u64) -> Self {
         let rng = SeededRng::new(seed ^ 0x706c_616e);
         let replicas = match rng.below_100() {
             0..10 => 1,
@@ -97,13 +103,15 @@ impl Plan {
         };
         let shards = u16::try_from(rng.between(1, 3)).expect("at most 3");
         let channels = rng.between(1, 24);
-        let weights = FAULTS[..FAULTS.len() - 1].iter().map(|_| {
-            if rng.chance(50) {
-                rng.between(1, 10)
-            } else {
-                0
-            }
-        });
+        let weights = FAULTS[..FAULTS.len() - SNAPSHOT_FAULTS.len()]
+            .iter()
+            .map(|_| {
+                if rng.chance(50) {
+                    rng.between(1, 10)
+                } else {
+                    0
+                }
+            });
         let by_count = rng.chance(25);
         Self {
             seed,
@@ -126,7 +134,7 @@ impl Plan {
             loss: rng.now_and_then(40, 1, 20),
             repeats: rng.now_and_then(50, 1, 100),
             fault_percent: rng.between(0, 60),
-            weights: weights.chain([0]).collect(),
+            weights: weights.collect(),
             keeping: Keeping {
                 segment_bytes: 1 << rng.between(16, 20),
                 feed_entries: 1 << rng.between(3, 12),

@@ -1,7 +1,7 @@
 //! A leader that was cut off comes back with entries that nobody else has, is sent a snapshot that speaks against them,
 //! and is killed between receiving it and installing it.
 //!
-//! Invariant: what operators set meanwhile is what was set already.
+//! Invariant: it is killed only once a whole snapshot of the others is on its disk.
 
 use std::{
     path::{Path, PathBuf},
@@ -9,13 +9,13 @@ use std::{
 };
 
 use halley_env::{Disk as _, MemoryDisk};
-use halley_log::{AdminError, shares};
 use tokio::{task::JoinSet, time::Instant};
 
 use crate::{
     broker::Broker,
+    entries::{Leader, leader, set_again},
     lineage::DATA,
-    node::{Node, STATUS_WITHIN},
+    node::Node,
     process::Crash,
     seeded::SeededRng,
     strikes::ways,
@@ -27,9 +27,6 @@ const ALONE: usize = 400;
 const TOGETHER: usize = 120;
 /// How often they are asked for one, at most: fewer than [`ALONE`], so that their snapshot stands among its entries as a rule.
 const TOGETHER_TRIES: usize = 360;
-/// For so long a leader is looked for, and so often.
-const LED_WITHIN: Duration = Duration::from_secs(10);
-const ASK_EVERY: Duration = Duration::from_millis(50);
 /// Entries that it may have had decided beyond those that were known of.
 const OWN: u64 = 5;
 /// A snapshot that takes longer does not come.
@@ -46,16 +43,8 @@ pub(crate) async fn strike(broker: &Broker, rng: &SeededRng, name: &'static str,
     }
 }
 
-/// Who leads the cluster's own group, and has just had an entry decided.
-struct Leader {
-    place: usize,
-    committed: u64,
-    /// Key and value that it has set again.
-    setting: (String, String),
-}
-
 async fn strike_leader(broker: &Broker, rng: &SeededRng, name: &'static str, a: usize) {
-    let Ok(leader) = tokio::time::timeout(LED_WITHIN, leader(broker, a)).await else {
+    let Some(leader) = leader(broker, a).await else {
         return broker.struck_by(name, "no leader".to_owned(), None);
     };
     let led = leader.place;
@@ -88,31 +77,6 @@ async fn strike_leader(broker: &Broker, rng: &SeededRng, name: &'static str, a: 
     broker.struck_by(name, format!("n{}", led + 1), proof);
 }
 
-/// Waits for a leader; the replicas are asked in turn, from `place` on.
-async fn leader(broker: &Broker, mut place: usize) -> Leader {
-    loop {
-        if let Some(leader) = leader_at(&broker.nodes[place], place).await {
-            return leader;
-        }
-        place = (place + 1) % broker.nodes.len();
-        tokio::time::sleep(ASK_EVERY).await;
-    }
-}
-
-async fn leader_at(node: &Node, place: usize) -> Option<Leader> {
-    let status = node.status().await?;
-    let meta = status.groups.first()?;
-    // Any other setting would be refused: most seeds have smaller shards than an operator may set.
-    let mut settings = status.settings.into_iter();
-    let setting = settings.find(|(key, _)| shares::KEYS.contains(&key.as_str()))?;
-    let leads = meta.leader == Some(format!("{node:?}")) && set_again(node, &setting).await;
-    leads.then_some(Leader {
-        place,
-        committed: meta.committed,
-        setting,
-    })
-}
-
 /// Has the others decide [`TOGETHER`] entries; whether they did. Other faults may take their majority for a while.
 async fn decide_without(broker: &Broker, rng: &SeededRng, leader: &Leader) -> bool {
     let others = (0..broker.nodes.len()).filter(|other| *other != leader.place);
@@ -130,23 +94,6 @@ async fn decide_without(broker: &Broker, rng: &SeededRng, leader: &Leader) -> bo
         }
     }
     false
-}
-
-/// An operator sets through `node` what is set already; whether that was decided.
-fn set_again(node: &Node, setting: &(String, String)) -> impl Future<Output = bool> + use<> {
-    let (running, (key, value)) = (node.admin(), setting.clone());
-    async move {
-        let Some((admin, process)) = running else {
-            return false;
-        };
-        let setting = process.does(admin.set(&key, &value, STATUS_WITHIN));
-        let answer = tokio::time::timeout(STATUS_WITHIN, setting).await;
-        assert!(
-            !matches!(answer, Ok(Err(AdminError::Invalid(_)))),
-            "the fault `install` makes no entries: {answer:?}"
-        );
-        matches!(answer, Ok(Ok(())))
-    }
 }
 
 /// Waits for a whole snapshot of the cluster's own group, under whatever name, that stands above `own`.

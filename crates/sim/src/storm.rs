@@ -9,6 +9,7 @@ use tokio::task::JoinSet;
 
 use crate::{
     broker::Broker,
+    lagging,
     losses::{self, Loss},
     receiving,
     seeded::SeededRng,
@@ -62,6 +63,8 @@ pub(crate) enum Fault {
     Cable,
     /// A leader that was cut off goes between receiving a snapshot and installing it.
     Install,
+    /// A follower falls far behind while its connections hold.
+    Lag,
 }
 
 /// All kinds, with their names in the figures.
@@ -88,6 +91,7 @@ pub(crate) const FAULTS: &[(Fault, &str)] = &[
     (Fault::Edge, "edge"),
     (Fault::Cable, "cable"),
     (Fault::Install, "install"),
+    (Fault::Lag, "lag"),
 ];
 
 /// Blows until it is over and everything is mended.
@@ -123,7 +127,8 @@ fn chosen(broker: &Broker, rng: &SeededRng) -> Option<(Fault, &'static str)> {
     // What needs others, and the calendar, which alone is a majority.
     let alone = |fault| {
         use Fault::{
-            Break, Bridge, Clock, Cut, Flip, Install, Isolate, Old, OneWay, Slow, Split, Vote, Wipe,
+            Break, Bridge, Clock, Cut, Flip, Install, Isolate, Lag, Old, OneWay, Slow, Split, Vote,
+            Wipe,
         };
         matches!(
             fault,
@@ -139,6 +144,7 @@ fn chosen(broker: &Broker, rng: &SeededRng) -> Option<(Fault, &'static str)> {
                 | Flip
                 | Clock
                 | Install
+                | Lag
         )
     };
     let weighed = FAULTS.iter().zip(&broker.plan.weights);
@@ -195,6 +201,7 @@ async fn strike(
             broker.struck_by(name, format!("e{}", index + 1), proof);
         }
         Fault::Cable => strikes::pull_cables(&broker, &rng, name, a).await,
+        Fault::Lag => lagging::strike(&broker, &rng, name, a).await,
         Fault::Install => receiving::strike(&broker, &rng, name, a).await,
     }
     Ok(())
