@@ -201,9 +201,8 @@ fn shortened(said: &str) -> String {
         .lines()
         .skip_while(|line| !line.contains("panicked at"));
     let panicked = rest.nth(1);
-    let line = verdict
-        .map(|(_, why)| why)
-        .or(panicked)
+    let line = panicked
+        .or(verdict.map(|(_, why)| why))
         .or(said.lines().last());
     let line = line.unwrap_or("it said nothing").trim().replace('|', "/");
     line.chars().take(SHOWN_MAX).collect()

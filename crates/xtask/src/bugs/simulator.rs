@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context as _, bail};
 
-use crate::run::{cargo, files, target};
+use crate::run::{cargo, files, root, target};
 
 /// Names the bug to the simulator.
 pub(super) const PLANTED: &str = "HALLEY_PLANTED_BUG";
@@ -22,6 +22,9 @@ const BEHIND: &str = "\")";
 pub(super) fn build() -> anyhow::Result<PathBuf> {
     let folder = target().join("bugs");
     let sources = folder.join("sources");
+    fs::create_dir_all(&sources)?;
+    // Where git sees the folder of builds, the copy would be taken for sources.
+    fs::write(folder.join(".gitignore"), "*\n")?;
     copy_sources(&sources)?;
     let mut building = cargo(&["build", "--quiet", "--profile", "proof"]);
     building.args(["--package", "halley-sim"]);
@@ -44,8 +47,7 @@ pub(super) fn build() -> anyhow::Result<PathBuf> {
 /// Files that have not changed are left alone, so that cargo does not build them again.
 fn copy_sources(to: &Path) -> anyhow::Result<()> {
     let mut paths = files("")?;
-    paths.retain(|path| path.is_file());
-    fs::create_dir_all(to)?;
+    paths.retain(|path| path.is_file() && !root().join(path).starts_with(target()));
     remove_others(to, &paths.iter().map(|path| to.join(path)).collect())?;
     for path in paths {
         copy(&path, &to.join(&path)).with_context(|| format!("cannot copy {}", path.display()))?;
