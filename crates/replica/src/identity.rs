@@ -74,7 +74,7 @@ impl FromStr for NodeId {
     }
 }
 
-/// How many times a disk was started; the first start is 1.
+/// How many times a disk was started; the first start is 1. Starts that found it to be an old copy do not count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Incarnation(u64);
 
@@ -177,6 +177,16 @@ impl Identity {
         Self {
             incarnation: self.incarnation.next(),
             ..self.clone()
+        }
+    }
+
+    /// What to save once the disk is known to be an old copy: the next start has the number of this one, and is refused like it.
+    /// Counted on, its starts would pass those that the others know.
+    #[must_use]
+    pub(crate) fn without_this_start(self) -> Self {
+        Self {
+            incarnation: Incarnation(self.incarnation.0.saturating_sub(1)),
+            ..self
         }
     }
 

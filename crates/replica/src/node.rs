@@ -68,6 +68,8 @@ pub(crate) struct Node {
     asker: Asker,
     submitter: Submitter,
     identity: Mutex<Identity>,
+    /// Held by whoever writes the identity's file.
+    saving: tokio::sync::Mutex<()>,
     formation: Mutex<Formation>,
     /// Where the logs ended when this disk was opened.
     ends: BTreeMap<u16, LogMark>,
@@ -78,6 +80,8 @@ pub(crate) struct Node {
     moved: Notify,
     /// This node's votes count.
     voting: AtomicBool,
+    /// Its disk is known to be an old copy. Held by whoever gives or takes the vote.
+    is_old: Mutex<bool>,
     /// Proposals have stopped: the disk is full.
     full: AtomicBool,
     /// Another replica has room for what this one cannot store.
@@ -189,6 +193,8 @@ impl Node {
             shards: OnceLock::new(),
             moved: Notify::new(),
             voting: AtomicBool::new(false),
+            is_old: Mutex::new(false),
+            saving: tokio::sync::Mutex::default(),
             full: AtomicBool::new(false),
             relieved: AtomicBool::new(true),
             scarce: Mutex::default(),

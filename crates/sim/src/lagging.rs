@@ -35,9 +35,12 @@ async fn strike_follower(broker: &Broker, rng: &SeededRng, name: &'static str, a
             && process.stops()
         {
             // Shorter and longer than a leader waits for an answer.
-            missed += decide(broker, rng, &leader, rng.millis(1_000, 5_000)).await;
+            let decided = decide(broker, rng, &leader, rng.millis(1_000, 5_000)).await;
             node.lineage.stalled();
-            process.goes_on();
+            // Another fault may have ended it.
+            if process.goes_on() > 0 {
+                missed += decided;
+            }
         }
     }
     let proof = (missed > 0).then(|| format!("{missed} entries were decided without it"));

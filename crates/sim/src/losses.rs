@@ -213,8 +213,8 @@ impl Losing {
         if self.rng.chance(50) {
             copy.power_cut(&self.rng);
         }
-        // The copy must be of an earlier start, and the cluster must know of the later one: a copy of the current
-        // start may pass for the disk itself (guarantees.md).
+        // The copy must be of an earlier start, and everybody must know of a later one: any other copy
+        // may pass for the disk itself (guarantees.md).
         if !node.stop(self.rng.millis(0, 1_000)).await.unwrap_or(false) {
             return false;
         }
@@ -223,7 +223,10 @@ impl Losing {
             let starts = node.starts();
             tokio::time::sleep(KNOWN_WITHIN).await;
             let known = self.incarnation(id).await.filter(|now| *now > before);
-            if let Some(known) = known.filter(|_| starts == node.starts()) {
+            if let Some(known) = known
+                && self.all_know(id, before + 1).await
+                && starts == node.starts()
+            {
                 break known;
             }
             if Instant::now() > deadline {
@@ -235,13 +238,33 @@ impl Losing {
         node.swap_disk(copy, self.rng.millis(0, 1_000), true);
         let proof = format!("start {known} of it is known, the copy is of start {before}");
         self.broker.struck_by("old", self.name(), Some(proof));
-        match self.found_old(id).await {
+        let mut finding = self.found_old(id).await;
+        // An operator tries restarts, at times enough to pass the start that is known.
+        for _ in 0..self.rng.between(0, known - before + 1) {
+            if finding == Some(Finding::Refused) {
+                node.crash(Crash::PowerLost, self.rng.millis(0, 1_000));
+                finding = self.found_old(id).await;
+            }
+        }
+        match finding {
             Some(finding) => {
                 let acted = self.acted.get() || finding == Finding::Unnoticed;
                 self.reborn(Lost::Old, finding, acted);
             }
             None if self.acted.get() => self.reborn(Lost::Old, Finding::Unnoticed, true),
             None => self.undecided(Lost::Old),
+        }
+        true
+    }
+
+    /// Whether every replica has this start of the disk in its table, or a later one.
+    async fn all_know(&self, id: u64, start: u64) -> bool {
+        for node in &self.broker.nodes {
+            let status = node.status().await;
+            let mut members = status.iter().flat_map(|status| &status.members);
+            if !members.any(|member| member.id == id && member.incarnation >= start) {
+                return false;
+            }
         }
         true
     }

@@ -243,8 +243,11 @@ impl Node {
     /// Whether it says that it counts in a majority.
     pub(crate) fn votes(&self) -> bool {
         let running = self.running.borrow();
-        let mut checks = running.iter().flat_map(|running| running.replica.checks());
-        checks.any(|check| check.name == "vote" && check.ok)
+        running.as_ref().is_some_and(|running| {
+            let mut checks = running.replica.checks().into_iter();
+            let vote = checks.find(|check| check.name == "vote");
+            vote.expect("a replica says whether it votes").ok
+        })
     }
 
     /// What it waits for to be ready; `None` when it is.

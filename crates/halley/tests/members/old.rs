@@ -3,7 +3,7 @@
 use std::{path::Path, process::Command, time::Duration};
 
 use crate::{
-    cluster::{Cluster, calm, clients, payload},
+    cluster::{Cluster, Replica, calm, clients, payload},
     support,
 };
 
@@ -69,4 +69,50 @@ async fn an_old_copy_of_a_disk_is_refused_a_vote_and_nothing_is_lost() {
     .await;
     clients.more(50).await;
     clients.judge().await;
+}
+
+#[tokio::test]
+async fn an_old_copy_of_a_disk_gets_no_vote_by_being_restarted() {
+    let mut cluster = Cluster::start(3, &[]).await;
+    let aside = cluster.root.path().join("n3.copy");
+    let [first, second, third] = &mut cluster.nodes[..] else {
+        panic!("three were started");
+    };
+    assert!(third.stop().await.success());
+    copy(&third.data, &aside);
+    third.start();
+    third.ready().await;
+    let knows = second.sees("the later start", |status| {
+        let mut members = status.members.iter();
+        members.any(|member| member.incarnation == 2).then_some(())
+    });
+    knows.await;
+    assert!(second.stop().await.success());
+    let acknowledged = publish(first).await;
+    first.kill();
+    third.kill();
+    third.wipe();
+    std::fs::rename(&aside, &third.data).expect("the copy is put back");
+
+    // Neither of these two has the event, and they would be a majority.
+    second.start();
+    for start in 1..=3 {
+        third.start();
+        let (ready, why) = support::until("a verdict on the disk", async || {
+            let (ready, why) = third.readiness().await?;
+            (ready == 200 || why.contains("an old copy of the disk")).then_some((ready, why))
+        })
+        .await;
+        assert_eq!(ready, 503, "start {start}: {why}");
+        third.kill();
+    }
+    first.start();
+    assert!(publish(second).await > acknowledged);
+}
+
+/// The offset of one more event.
+async fn publish(node: &Replica) -> u64 {
+    let event = payload("kept", 1);
+    let published = async || node.try_publish("/members/kept", &event).await.ok();
+    support::until("a publish", published).await
 }

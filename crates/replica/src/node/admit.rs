@@ -1,7 +1,7 @@
 //! The right to vote, and the announcement of a start.
 //!
 //! Invariant: a started disk votes only after the others said that they know none newer; a disk that was
-//! replaced, or of which a later start is known, does not vote at all.
+//! replaced, or of which a later start is known, does not vote at all, and a start that finds that out is not counted on the disk.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -59,6 +59,8 @@ impl Node {
                 match verdict {
                     Verdict::MayVote => break,
                     Verdict::OldDisk(why) => {
+                        self.take_vote();
+                        self.write_identity().await;
                         metrics::counter!("halley_replica_old_disk_total").increment(1);
                         tracing::error!("{why}");
                         return self.notice("vote", why);
@@ -81,8 +83,24 @@ impl Node {
             }
             self.notice("vote", "");
         }
-        self.voting.store(true, Ordering::Release);
-        self.groups().iter().for_each(|group| group.may_elect());
+        self.give_vote();
+    }
+
+    /// Lets this node vote and stand for election in the groups that are open, unless its disk is known to be an old copy.
+    pub(super) fn give_vote(&self) {
+        let is_old = held(&self.is_old);
+        if !*is_old {
+            self.voting.store(true, Ordering::Release);
+            self.groups().iter().for_each(|group| group.may_elect());
+        }
+    }
+
+    /// The disk is an old copy; whether that is news.
+    fn take_vote(&self) -> bool {
+        let mut is_old = held(&self.is_old);
+        self.voting.store(false, Ordering::Release);
+        self.groups().iter().for_each(|group| group.may_not_elect());
+        !std::mem::replace(&mut is_old, true)
     }
 
     /// The voters that this disk knows. One that knows its cluster and no voter has lost something: it waits for what
@@ -234,8 +252,10 @@ impl Node {
         self.notice("membership", refusal.to_string());
         match refusal {
             MetaRefusal::OldIncarnation { node, .. } if *node == self.me() => {
-                self.voting.store(false, Ordering::Release);
-                self.groups().iter().for_each(|group| group.may_not_elect());
+                let is_news = self.take_vote();
+                if is_news {
+                    self.write_identity().await;
+                }
             }
             MetaRefusal::Retired { node } if *node == self.me() => {
                 // Noted on the disk: it is put aside at the next start, which begins a new node.

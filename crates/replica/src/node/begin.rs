@@ -326,7 +326,7 @@ impl Node {
         self.notice_quietly("opening", String::new());
         self.moved.notify_waiters();
         if self.voting.load(Ordering::Acquire) {
-            self.groups().iter().for_each(|group| group.may_elect());
+            self.give_vote();
         }
         self.keep().await;
     }
@@ -376,7 +376,17 @@ impl Node {
     }
 
     pub(super) async fn save(&self, identity: Identity) {
-        *held(&self.identity) = identity.clone();
+        *held(&self.identity) = identity;
+        self.write_identity().await;
+    }
+
+    pub(super) async fn write_identity(&self) {
+        let _saving = self.saving.lock().await;
+        let mut identity = held(&self.identity).clone();
+        // Planted: see docs/internals/planted-bugs.md.
+        if *held(&self.is_old) && !cfg!(halley_bug = "refused_start_counts") {
+            identity = identity.without_this_start();
+        }
         let (disk, directory) = (Arc::clone(&self.disk), self.directory.clone());
         let saving = move || identity.save(disk.as_ref(), &directory);
         if let Err(error) = away(self.env.spawn.as_ref(), saving).await {

@@ -73,19 +73,23 @@ impl Losing {
         self.broker.recorder.reborn(node, lost, finding, acted);
     }
 
-    /// What the node makes of the copy; `None` while that is open, as when there is nobody to ask.
+    /// What the node makes of the copy at its next start; `None` while that is open, as when there is nobody to ask.
     pub(super) async fn found_old(&self, id: u64) -> Option<Finding> {
+        let node = &self.broker.nodes[self.node];
+        let start = node.starts() + 1;
         // A copy that was let vote loses its vote again when it announces itself: one election may lie between.
         let votes = async {
-            while !self.broker.nodes[self.node].votes() {
+            while !node.votes() {
                 tokio::time::sleep(VOTE_LOOK_EVERY).await;
             }
         };
-        tokio::select! {
+        let finding = tokio::select! {
             biased;
             () = votes => Some(Finding::Unnoticed),
             refused = self.is_refused(id) => refused.then_some(Finding::Refused),
-        }
+        };
+        // A start that another fault ended before its verdict has counted: the copy may pass then (guarantees.md).
+        finding.filter(|_| node.starts() == start)
     }
 
     /// Whether the node says in time that its disk is an old copy.
