@@ -156,7 +156,7 @@ impl Admission {
     pub(crate) fn verdict(&self, now: Duration) -> Verdict {
         if let Some(why) = &self.old {
             return Verdict::OldDisk(format!(
-                "an old copy of the disk: {why}; it takes entries and does not vote"
+                "an old copy of the disk: {why}; it takes no entries and does not vote"
             ));
         }
         let missing: Vec<_> = self.missing().map(|node| node.to_string()).collect();

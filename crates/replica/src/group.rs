@@ -152,7 +152,7 @@ fn config(name: &str, timing: Timing) -> Config {
         // A leader that was started again is a follower first: it may be an old disk.
         enable_leader_restore: Some(false),
         snapshot_policy: SnapshotPolicy::Never,
-        // An old disk put back lacks what it once acknowledged: it is sent that again, and does not end the leader.
+        // An old disk that was not noticed lacks what it once acknowledged: it is sent that again, and does not end the leader.
         allow_log_reversion: Some(true),
         // Purging is asked for, never done beside.
         max_in_snapshot_log_to_keep: u64::MAX,

@@ -1,8 +1,8 @@
 //! Who this disk is: the identity file.
 //!
 //! A node is its disk: the id is drawn once, when the file is first written, and goes with it. Invariants:
-//! an id is never zero; the incarnation rises with every start, before anything is said to others; a disk
-//! stores one formation record in its life and never another.
+//! an id is never zero; the incarnation rises with every start, before anything is said to others, and only an old copy takes that back;
+//! a disk stores one formation record in its life and never another.
 
 use std::{fmt, io, path::Path, str::FromStr};
 

@@ -13,6 +13,7 @@ mod gone;
 mod hints;
 mod keeper;
 mod levels;
+mod old_disk;
 mod pace;
 mod reach;
 mod routing;
@@ -80,8 +81,8 @@ pub(crate) struct Node {
     moved: Notify,
     /// This node's votes count.
     voting: AtomicBool,
-    /// Its disk is known to be an old copy. Held by whoever gives or takes the vote.
-    is_old: Mutex<bool>,
+    /// Held by whoever gives or takes the vote.
+    disk_age: Mutex<old_disk::DiskAge>,
     /// Proposals have stopped: the disk is full.
     full: AtomicBool,
     /// Another replica has room for what this one cannot store.
@@ -193,7 +194,7 @@ impl Node {
             shards: OnceLock::new(),
             moved: Notify::new(),
             voting: AtomicBool::new(false),
-            is_old: Mutex::new(false),
+            disk_age: Mutex::default(),
             saving: tokio::sync::Mutex::default(),
             full: AtomicBool::new(false),
             relieved: AtomicBool::new(true),

@@ -103,15 +103,7 @@ impl Plan {
         };
         let shards = u16::try_from(rng.between(1, 3)).expect("at most 3");
         let channels = rng.between(1, 24);
-        let weights = FAULTS[..FAULTS.len() - SNAPSHOT_FAULTS.len()]
-            .iter()
-            .map(|_| {
-                if rng.chance(50) {
-                    rng.between(1, 10)
-                } else {
-                    0
-                }
-            });
+        let weights = (SNAPSHOT_FAULTS.len()..FAULTS.len()).map(|_| rng.now_and_then(50, 1, 10));
         let by_count = rng.chance(25);
         Self {
             seed,

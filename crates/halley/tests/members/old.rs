@@ -1,11 +1,15 @@
-//! A disk put back from a copy has forgotten votes and entries: it gets no vote.
+//! A disk put back from a copy has forgotten votes and entries: it counts in no majority.
 
 use std::{path::Path, process::Command, time::Duration};
+
+use rustix::process::Signal;
 
 use crate::{
     cluster::{Cluster, Replica, calm, clients, payload},
     support,
 };
+
+const KEPT: &str = "/members/kept";
 
 fn copy(from: &Path, to: &Path) {
     let status = Command::new("cp").arg("-a").arg(from).arg(to).status();
@@ -74,45 +78,120 @@ async fn an_old_copy_of_a_disk_is_refused_a_vote_and_nothing_is_lost() {
 #[tokio::test]
 async fn an_old_copy_of_a_disk_gets_no_vote_by_being_restarted() {
     let mut cluster = Cluster::start(3, &[]).await;
-    let aside = cluster.root.path().join("n3.copy");
-    let [first, second, third] = &mut cluster.nodes[..] else {
-        panic!("three were started");
-    };
-    assert!(third.stop().await.success());
-    copy(&third.data, &aside);
-    third.start();
-    third.ready().await;
-    let knows = second.sees("the later start", |status| {
-        let mut members = status.members.iter();
-        members.any(|member| member.incarnation == 2).then_some(())
-    });
-    knows.await;
+    let [first, second, third] = three(&mut cluster);
+    back_up(third, second).await;
     assert!(second.stop().await.success());
     let acknowledged = publish(first).await;
     first.kill();
-    third.kill();
-    third.wipe();
-    std::fs::rename(&aside, &third.data).expect("the copy is put back");
+    restore(third);
 
     // Neither of these two has the event, and they would be a majority.
     second.start();
-    for start in 1..=3 {
+    for _ in 0..3 {
         third.start();
-        let (ready, why) = support::until("a verdict on the disk", async || {
-            let (ready, why) = third.readiness().await?;
-            (ready == 200 || why.contains("an old copy of the disk")).then_some((ready, why))
-        })
-        .await;
-        assert_eq!(ready, 503, "start {start}: {why}");
+        is_refused(third).await;
         third.kill();
     }
     first.start();
     assert!(publish(second).await > acknowledged);
 }
 
+#[tokio::test]
+async fn an_old_copy_of_a_disk_makes_no_majority_for_a_former_leader() {
+    let mut cluster = Cluster::planned(3, &[]);
+    for node in &mut cluster.nodes {
+        node.tell("shards", "1");
+        node.start();
+    }
+    cluster.ready().await;
+    let leader = cluster.nodes[0].sees("a leader", |status| status.groups.get(1)?.leader.clone());
+    let leader = leader.await;
+    cluster.nodes.sort_by_key(|node| node.name != leader);
+    let [former, second, third] = three(&mut cluster);
+    back_up(third, former).await;
+    former.signal(Signal::STOP);
+    let acknowledged = publish(second).await;
+    second.kill();
+    restore(third);
+
+    // Neither of these two knows of the election.
+    third.start();
+    support::until("an answer", async || third.readiness().await).await;
+    former.signal(Signal::CONT);
+    let event = payload("lost", 1);
+    let before = former.try_publish(KEPT, &event).await;
+    is_refused(third).await;
+    let after = former.try_publish(KEPT, &event).await;
+    assert!(before.is_err() && after.is_err(), "{before:?}, {after:?}");
+    second.start();
+    assert!(publish(second).await > acknowledged);
+}
+
+/// As docs/disks.md tells it.
+#[tokio::test]
+async fn a_whole_cluster_comes_back_from_copies_taken_one_after_the_other() {
+    let mut cluster = Cluster::start(3, &[]).await;
+    let [first, second, newest] = three(&mut cluster);
+    back_up(first, newest).await;
+    back_up(second, newest).await;
+    // So that the event is on the disk of the newest copy.
+    first.kill();
+    let acknowledged = publish(newest).await;
+    back_up(newest, second).await;
+    [&mut *first, second, newest].into_iter().for_each(restore);
+
+    newest.start();
+    second.start();
+    is_refused(second).await;
+    newest.kill();
+    second.kill();
+    second.start();
+    second.sees("its cluster", |_| Some(())).await;
+    second.kill();
+    newest.start();
+    second.start();
+    assert!(publish(second).await > acknowledged);
+}
+
+fn three(cluster: &mut Cluster) -> &mut [Replica; 3] {
+    cluster.nodes.first_chunk_mut().expect("three were started")
+}
+
+/// Copies the disk of `node` between its first start and its second, which `witness` gets to know.
+async fn back_up(node: &mut Replica, witness: &Replica) {
+    assert!(node.stop().await.success());
+    copy(&node.data, &node.data.with_extension("copy"));
+    node.start();
+    node.ready().await;
+    let knows = witness.sees("the later start", |status| {
+        let row = status.members.iter().find(|row| row.name == node.name)?;
+        (row.incarnation == 2).then_some(())
+    });
+    knows.await;
+}
+
+fn restore(node: &mut Replica) {
+    if node.runs() {
+        node.kill();
+    }
+    node.wipe();
+    std::fs::rename(node.data.with_extension("copy"), &node.data).expect("the copy is put back");
+}
+
+async fn is_refused(node: &Replica) {
+    support::until("a verdict on the disk", async || {
+        let (ready, why) = node.readiness().await?;
+        assert_eq!(ready, 503, "{} passes for its own disk", node.name);
+        why.contains("an old copy of the disk").then_some(())
+    })
+    .await;
+}
+
 /// The offset of one more event.
 async fn publish(node: &Replica) -> u64 {
     let event = payload("kept", 1);
-    let published = async || node.try_publish("/members/kept", &event).await.ok();
-    support::until("a publish", published).await
+    support::until("a publish", async || {
+        node.try_publish(KEPT, &event).await.ok()
+    })
+    .await
 }

@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, atomic::Ordering},
+    sync::Arc,
     time::Duration,
 };
 
@@ -58,13 +58,8 @@ impl Node {
                 let verdict = held(&admission).verdict(now);
                 match verdict {
                     Verdict::MayVote => break,
-                    Verdict::OldDisk(why) => {
-                        self.take_vote();
-                        self.write_identity().await;
-                        metrics::counter!("halley_replica_old_disk_total").increment(1);
-                        tracing::error!("{why}");
-                        return self.notice("vote", why);
-                    }
+                    // Said where the answer came.
+                    Verdict::OldDisk(_) => return,
                     Verdict::Waiting(why) => self.notice("vote", why),
                 }
                 let voters = meta.group.voters().await;
@@ -84,23 +79,6 @@ impl Node {
             self.notice("vote", "");
         }
         self.give_vote();
-    }
-
-    /// Lets this node vote and stand for election in the groups that are open, unless its disk is known to be an old copy.
-    pub(super) fn give_vote(&self) {
-        let is_old = held(&self.is_old);
-        if !*is_old {
-            self.voting.store(true, Ordering::Release);
-            self.groups().iter().for_each(|group| group.may_elect());
-        }
-    }
-
-    /// The disk is an old copy; whether that is news.
-    fn take_vote(&self) -> bool {
-        let mut is_old = held(&self.is_old);
-        self.voting.store(false, Ordering::Release);
-        self.groups().iter().for_each(|group| group.may_not_elect());
-        !std::mem::replace(&mut is_old, true)
     }
 
     /// The voters that this disk knows. One that knows its cluster and no voter has lost something: it waits for what
@@ -135,23 +113,31 @@ impl Node {
             .asker
             .ask(voter, 0, Ask::Known(start), limits::ASK_MAX)
             .await;
-        let mut admission = held(&admission);
-        match asked {
-            Ok(Say::Known(form)) => {
-                let last = form.last.iter().map(|known| {
-                    let mark = LogMark {
-                        term: known.term,
-                        index: known.index,
-                    };
-                    (u16::try_from(known.group).unwrap_or(u16::MAX), mark)
-                });
-                let known = Known {
-                    incarnation: form.incarnation.map(Incarnation::new),
-                    last: last.collect(),
-                };
-                admission.answered(voter, &known);
-            }
-            _ => admission.failed(voter, self.env.clock.monotonic()),
+        let now = self.env.clock.monotonic();
+        let Ok(Say::Known(form)) = asked else {
+            return held(&admission).failed(voter, now);
+        };
+        let last = form.last.iter().map(|known| {
+            let mark = LogMark {
+                term: known.term,
+                index: known.index,
+            };
+            (u16::try_from(known.group).unwrap_or(u16::MAX), mark)
+        });
+        let known = Known {
+            incarnation: form.incarnation.map(Incarnation::new),
+            last: last.collect(),
+        };
+        held(&admission).answered(voter, &known);
+        let Verdict::OldDisk(why) = held(&admission).verdict(now) else {
+            return held(&self.disk_age).note_no_objection(voter);
+        };
+        // Also where the answer is late, and this node votes by now.
+        self.note_old();
+        self.write_identity().await;
+        if self.noticed("vote").as_ref() != Some(&why) {
+            tracing::error!("{why}");
+            self.notice("vote", why);
         }
     }
 
@@ -249,25 +235,22 @@ impl Node {
     }
 
     async fn announcement_refused(&self, refusal: &MetaRefusal) {
+        let me = self.me();
+        if matches!(refusal, MetaRefusal::OldIncarnation { node, .. } if *node == me)
+            && self.note_old()
+        {
+            self.write_identity().await;
+        }
         self.notice("membership", refusal.to_string());
-        match refusal {
-            MetaRefusal::OldIncarnation { node, .. } if *node == self.me() => {
-                let is_news = self.take_vote();
-                if is_news {
-                    self.write_identity().await;
-                }
-            }
-            MetaRefusal::Retired { node } if *node == self.me() => {
-                // Noted on the disk: it is put aside at the next start, which begins a new node.
-                let identity = held(&self.identity).clone();
-                self.save(Identity {
-                    retired: true,
-                    ..identity
-                })
-                .await;
-                (self.ground.fatal)(refusal.to_string());
-            }
-            _ => {}
+        if *refusal == (MetaRefusal::Retired { node: me }) {
+            // Noted on the disk: it is put aside at the next start, which begins a new node.
+            let identity = held(&self.identity).clone();
+            self.save(Identity {
+                retired: true,
+                ..identity
+            })
+            .await;
+            (self.ground.fatal)(refusal.to_string());
         }
     }
 }

@@ -57,6 +57,12 @@ impl Answering for NodeAnswering {
                 node.tell_refusal(head.from, &reason);
                 return stream::empty().boxed();
             }
+            if matches!(lane, Lane::Append | Lane::Snapshot) {
+                if !node.takes_entries(head.from).await {
+                    return stream::empty().boxed();
+                }
+                up = node.until_old(up);
+            }
             node.take_lane(lane, head, up)
         };
         stream::once(opening).flatten().boxed()
@@ -139,6 +145,9 @@ impl Node {
             && !is_announcement
         {
             return Say::Refused(reason);
+        }
+        if matches!(ask, Ask::Heartbeat(_)) && !self.takes_entries(from).await {
+            return Say::Refused("this node's disk is an old copy".into());
         }
         let group = GroupId(u16::try_from(group).unwrap_or(u16::MAX));
         match ask {

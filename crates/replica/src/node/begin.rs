@@ -384,7 +384,7 @@ impl Node {
         let _saving = self.saving.lock().await;
         let mut identity = held(&self.identity).clone();
         // Planted: see docs/internals/planted-bugs.md.
-        if *held(&self.is_old) && !cfg!(halley_bug = "refused_start_counts") {
+        if self.is_old() && !cfg!(halley_bug = "refused_start_counts") {
             identity = identity.without_this_start();
         }
         let (disk, directory) = (Arc::clone(&self.disk), self.directory.clone());
