@@ -2,7 +2,10 @@
 
 mod cluster;
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use cluster::Cluster;
 use halley_env::{Disk as _, MemoryDisk};
@@ -143,6 +146,48 @@ async fn a_replica_that_lags_far_is_sent_a_snapshot() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     cluster.assert_nobody_ended();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_that_is_found_damaged_when_it_is_sent_is_written_again() {
+    let mut cluster = three(85).await;
+    let leader = cluster.leader().await;
+    let (behind, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.stop(behind).await;
+    for _ in 0..2 {
+        renew_snapshots(&cluster, leader, leader, Duration::from_secs(60)).await;
+    }
+    // Whatever snapshot and purge were due are done by now, and without a majority no other becomes due.
+    cluster.stop(other).await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    let disk = cluster.places[leader].disk.clone();
+    let address = cluster.address(behind);
+    cluster.start(behind).await;
+    // The second time, nothing has been applied since the damaged one.
+    for _ in 0..2 {
+        let newest = cluster.snapshots(leader).pop().expect("one");
+        disk.flip_bit(&newest, 40_001).expect("it is there");
+        let damaged = content(&disk, &newest);
+        let written_again = async {
+            while content(&disk, &cluster.snapshots(leader).pop().expect("one")) == damaged {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        };
+        let written = tokio::time::timeout(Duration::from_secs(30), written_again).await;
+        written.expect("it is written again");
+    }
+    cluster.served(behind).await;
+    assert!(cluster.net.snapshots(&address) > 2);
+    cluster.publish(behind, EVENT_BYTES).await;
+    cluster.assert_nobody_ended();
+}
+
+fn content(disk: &MemoryDisk, path: &Path) -> Vec<u8> {
+    let file = disk.open(path).expect("it is there");
+    let length = file.length().expect("it has a length");
+    let mut bytes = vec![0; usize::try_from(length).expect("it is small")];
+    file.read_at(&mut bytes, 0).expect("it can be read");
+    bytes
 }
 
 #[tokio::test(start_paused = true)]

@@ -220,7 +220,10 @@ impl Group {
         }
         let due = due_bytes.is_some_and(|due| self.snapshot_overdue(due) > 0);
         let newer = applied.map(|id| id.index) > snapshot.map(|id| id.index);
-        if due && newer {
+        // A follower that needs it may be needed for the majority, without which no other one becomes due.
+        let newest = self.ground.snapshots.newest(self.id);
+        let is_unreadable = newest.is_some_and(|newest| newest.is_unreadable());
+        if (due && newer) || (is_unreadable && due_bytes.is_some()) {
             let raft = self.raft.clone();
             let _ended = self
                 .within(async move { raft.trigger().snapshot().await })

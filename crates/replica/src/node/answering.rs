@@ -146,9 +146,6 @@ impl Node {
         {
             return Say::Refused(reason);
         }
-        if matches!(ask, Ask::Heartbeat(_)) && !self.takes_entries(from).await {
-            return Say::Refused("this node's disk is an old copy".into());
-        }
         let group = GroupId(u16::try_from(group).unwrap_or(u16::MAX));
         match ask {
             Ask::Known(start) => self.known(from, start),
@@ -164,6 +161,7 @@ impl Node {
             {
                 Say::Refused("this node may not vote yet".into())
             }
+            Ask::Heartbeat(_) if !self.takes_entries(from).await => Say::Refused("old disk".into()),
             Ask::Votes(()) => self
                 .takes_leaderships()
                 .map_or_else(Say::Refused, Say::Done),

@@ -4,7 +4,10 @@
 
 use std::{
     io,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{
+        Arc, Mutex, MutexGuard,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use bytes::Bytes;
@@ -37,6 +40,7 @@ struct Inner {
     reading: Mutex<Option<(u64, Bytes)>>,
     /// Its place while it does not count.
     beside: Mutex<Option<Beside>>,
+    is_unreadable: AtomicBool,
 }
 
 impl Inner {
@@ -58,6 +62,7 @@ impl SnapshotFile {
                 sum: layout.sum,
                 reading: Mutex::default(),
                 beside: Mutex::default(),
+                is_unreadable: AtomicBool::new(false),
             }),
         }
     }
@@ -96,12 +101,20 @@ impl SnapshotFile {
         };
         let chunk = match known {
             Some(chunk) => chunk,
-            None => self.chunk(number)?,
+            None => self.chunk(number).inspect_err(|_| {
+                self.inner.is_unreadable.store(true, Ordering::Relaxed);
+            })?,
         };
         let from = place(offset % CHUNK_BYTES);
         let to = from.saturating_add(most).min(chunk.len());
         *self.inner.reading() = (to < chunk.len()).then(|| (number, chunk.clone()));
         Ok(chunk.slice(from..to))
+    }
+
+    /// Whether a [`SnapshotFile::read`] of this file has failed, for whichever of its holders.
+    #[must_use]
+    pub fn is_unreadable(&self) -> bool {
+        self.inner.is_unreadable.load(Ordering::Relaxed)
     }
 
     /// Reads all of it.
