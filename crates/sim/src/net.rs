@@ -164,12 +164,9 @@ impl Net {
         self.change(|state| *state.breaks.entry((a.min(b), a.max(b))).or_default() += 1);
     }
 
-    /// Nothing is lost or cut any more.
+    /// Nothing is lost or repeated any more.
     pub(crate) fn calm(&self) {
-        self.change(|state| {
-            state.calm = true;
-            state.ways.clear();
-        });
+        self.change(|state| state.calm = true);
     }
 
     /// Messages that cuts of these ways stopped so far.

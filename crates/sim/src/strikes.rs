@@ -54,7 +54,7 @@ pub(crate) async fn part(
 }
 
 /// The leader of a group, as far as replica `a` knows.
-async fn leader(broker: &Broker, rng: &SeededRng, a: usize) -> Option<usize> {
+pub(crate) async fn leader(broker: &Broker, rng: &SeededRng, a: usize) -> Option<usize> {
     let groups = broker.nodes[a].status().await?.groups;
     let leaders: Vec<_> = groups
         .into_iter()

@@ -57,7 +57,10 @@ impl Answering for NodeAnswering {
                 node.tell_refusal(head.from, &reason);
                 return stream::empty().boxed();
             }
-            if matches!(lane, Lane::Append | Lane::Snapshot) {
+            // Planted: see docs/internals/planted-bugs.md.
+            if matches!(lane, Lane::Append | Lane::Snapshot)
+                && !cfg!(halley_bug = "old_disk_takes_entries")
+            {
                 if !node.takes_entries(head.from).await {
                     return stream::empty().boxed();
                 }
