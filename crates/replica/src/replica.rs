@@ -100,7 +100,8 @@ impl Replica {
         self.node.checks()
     }
 
-    /// Completes once another node has the place of this one in a shard: what is published there comes here no more.
+    /// Completes once another node has the place of this one in a shard, or its disk is refused as an old copy: what is published
+    /// comes here no more.
     pub async fn replaced(&self) {
         self.node.when(|node| node.has_left().then_some(())).await;
     }

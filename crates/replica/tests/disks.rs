@@ -1,4 +1,4 @@
-//! What a replica keeps on its disk while another one lags, and where the disk is nearly full.
+//! What a replica keeps on its disk while another one lags, and where the disk is nearly full, damaged or an old copy.
 
 mod cluster;
 
@@ -279,4 +279,36 @@ async fn replicas_without_room_are_ready_for_readers_once_none_has_any() {
     }
     cluster.publish(0, 10).await;
     cluster.assert_nobody_ended();
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_copy_sends_its_readers_away_and_ends_when_it_is_replaced() {
+    let mut cluster = three(86).await;
+    cluster.stop(2).await;
+    let copy = cluster.places[2].disk.copy();
+    cluster.start(2).await;
+    cluster.served(2).await;
+    cluster.stop(2).await;
+    cluster.places[2].disk = copy;
+    cluster.start(2).await;
+    let old = cluster.places[2].replica.clone().expect("it runs");
+    let within = Duration::from_secs(10);
+    let left = tokio::time::timeout(within, old.replaced()).await;
+    left.expect("its readers are sent away");
+    assert!(old.lag().is_some());
+
+    let new = cluster.add();
+    cluster.start(new).await;
+    let admin = cluster.places[0].replica.as_ref().expect("it runs").admin();
+    let ended = || cluster.places[2].ended.lock().expect("a list").clone();
+    let replacing = async {
+        while admin.replace("n3", "n4", within).await.is_err() {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        while !ended().iter().any(|why| why.contains("was replaced")) {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    };
+    let replaced = tokio::time::timeout(Duration::from_secs(180), replacing).await;
+    replaced.expect("it hears of its replacement");
 }

@@ -123,6 +123,8 @@ async fn an_old_copy_of_a_disk_makes_no_majority_for_a_former_leader() {
     is_refused(third).await;
     let after = former.try_publish(KEPT, &event).await;
     assert!(before.is_err() && after.is_err(), "{before:?}, {after:?}");
+    // It still says why, now that it has sent its readers away.
+    is_refused(third).await;
     second.start();
     assert!(publish(second).await > acknowledged);
 }

@@ -208,6 +208,10 @@ impl Node {
                 return self.notice("membership", "");
             }
             self.say_start().await;
+            // It would never see its row.
+            if self.is_old() {
+                return;
+            }
             self.env.clock.next(limits::KEEP_EVERY).await;
         }
     }

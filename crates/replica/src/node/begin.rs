@@ -473,7 +473,7 @@ impl Node {
         if cfg!(halley_bug = "gate_without_read_index") {
             return shard.gate().open();
         }
-        loop {
+        while !self.is_old() {
             let wanted: Result<Revision, _> = self.barrier(shard.id, limits::GATE_TRY).await;
             if let Ok(wanted) = wanted {
                 let reached = shard.source.reach(wanted, clock.as_ref(), limits::GATE_TRY);
@@ -507,7 +507,8 @@ impl Node {
                 let retired = meta.machine.with(|state| state.is_retired(self.me()));
                 // One that led when it was replaced hears of no other leader, and takes itself for it for ever.
                 let leads_nobody = retired || self.reach.is_alone(META);
-                let leader = meta.group.leader();
+                // An old copy hears of none either.
+                let leader = meta.group.leader().filter(|_| !self.is_old());
                 leader.filter(|leader| !leads_nobody || *leader != self.me())
             });
             let leader = hints.take().or(known).or_else(|| self.somebody(&mut turn));

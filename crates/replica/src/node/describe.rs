@@ -91,6 +91,14 @@ impl Node {
     /// # Errors
     /// Why not, for people.
     fn vote(&self) -> Result<(), String> {
+        let no_vote = || {
+            let why = self.noticed("vote").or_else(|| self.noticed("membership"));
+            Err(why.unwrap_or_else(|| "this node may not vote yet".into()))
+        };
+        // Its node table is as old as it is.
+        if self.is_old() {
+            return no_vote();
+        }
         let me = self.me();
         let told = self.meta().map(|meta| {
             meta.machine.with(|state| {
@@ -103,10 +111,7 @@ impl Node {
             return Err("the cluster does not count on this node yet".into());
         };
         match (standing, predecessor) {
-            (Standing::Voter, _) if !self.voting.load(Ordering::Acquire) => {
-                let why = self.noticed("vote").or_else(|| self.noticed("membership"));
-                Err(why.unwrap_or_else(|| "this node may not vote yet".into()))
-            }
+            (Standing::Voter, _) if !self.voting.load(Ordering::Acquire) => no_vote(),
             (Standing::Voter, _) if arriving => {
                 Err("it takes another node's place, which not every group knows yet".into())
             }

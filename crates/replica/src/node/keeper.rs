@@ -35,9 +35,9 @@ impl Node {
             self.look_at_disk().await;
             self.keep_logs(&mut asked).await;
             self.keep_members().await;
-            let is_replaced = self.is_replaced();
+            let is_out = self.is_replaced() || self.is_old();
             // Whoever leads brings a newcomer up to date, and a node that is to go may not reach the one in its place.
-            if is_replaced || self.handing_over.load(Ordering::Acquire) {
+            if is_out || self.handing_over.load(Ordering::Acquire) {
                 for group in self.groups().iter().filter(|group| group.leads()) {
                     self.hand_group_over(group).await;
                 }
@@ -48,7 +48,7 @@ impl Node {
                 for shard in self.shards().iter().filter(|shard| shard.group.leads()) {
                     self.keep_shard(shard);
                 }
-                if is_replaced {
+                if is_out {
                     self.let_readers_go();
                 }
                 self.watch_shards();
@@ -75,7 +75,7 @@ impl Node {
         meta.is_some_and(|meta| meta.machine.with(|state| state.is_retired(self.me())))
     }
 
-    /// Of a shard that has another node in the place of this one nothing new comes here: its readers go on elsewhere.
+    /// Nothing new comes to an old copy of a disk, nor of a shard that has another node in the place of this one: readers go on elsewhere.
     fn let_readers_go(&self) {
         let left = |shard: &&Arc<Shard>| {
             let group = &shard.group;

@@ -231,9 +231,12 @@ impl Node {
         self.unreached()
     }
 
-    /// Which leaders do not reach this node, for people: it gets none of their events. Nothing where all do, or where it takes
-    /// none because its disk is full.
+    /// Which leaders do not reach this node, for people: it gets none of their events. No leader reaches an old copy of a disk.
+    /// Nothing where all do, or where it takes none because its disk is full.
     pub(super) fn unreached(&self) -> Option<String> {
+        if self.is_old() {
+            return Some("its disk is an old copy".into());
+        }
         let now = self.env.clock.monotonic();
         let mut groups = self.groups();
         groups.retain(|group| {
