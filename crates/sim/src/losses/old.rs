@@ -59,7 +59,7 @@ impl Losing {
         // An operator tries restarts, at times enough to pass the start that is known.
         for _ in 0..self.rng.between(0, known - before + 1) {
             if finding == Some(Finding::Refused) {
-                node.crash(Crash::PowerLost, self.rng.millis(0, 1_000));
+                self.restart();
                 finding = self.found_old(id).await;
             }
         }
@@ -76,6 +76,18 @@ impl Losing {
             self.heal(&to_others);
         }
         true
+    }
+
+    /// Restarts the copy, and as often as not all others, which then forget how long its log was.
+    fn restart(&self) {
+        let all = self.rng.chance(50);
+        for (index, node) in self.broker.nodes.iter().enumerate() {
+            if all || index == self.node {
+                let crashed = node.crash(Crash::PowerLost, self.rng.millis(0, 1_000));
+                self.broker
+                    .struck_by("power", format!("{node:?}"), crashed.proof());
+            }
+        }
     }
 
     /// Mostly, another replica that leads a group reaches nobody from now on; the ways that were cut.
