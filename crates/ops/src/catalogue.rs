@@ -187,7 +187,7 @@ pub(crate) const TABLE: &[(&str, &[Metric])] = &[
         "halley_replica_old_disk_total" Counter ""
             "Starts that found an old disk: this node may not vote until an operator wipes it"
         "halley_store_snapshots_damaged_total" Counter ""
-            "Snapshots that were damaged and set aside"
+            "Snapshots that were set aside as damaged, or could not be read later"
     }),
     ("The upstream of an edge", metrics! {
         "halley_peer_up" Gauge "peer"

@@ -257,11 +257,14 @@ impl Snapshots {
         Ok(())
     }
 
-    /// Removes all but the newest ones. What cannot be removed is left for the next start.
+    /// Removes all but the newest ones, and those behind the newest that cannot be read. What cannot be removed is left for the next start.
     fn prune(&self, group: GroupId) {
-        let mut old = Vec::new();
         let mut state = self.state();
         let files = state.kept.entry(group).or_default();
+        let behind = files.values().rev().skip(1);
+        let unreadable = behind.filter(|file| file.is_unreadable());
+        let mut old: Vec<u64> = unreadable.map(|file| file.index).collect();
+        files.retain(|index, _| !old.contains(index));
         while files.len() > KEPT
             && let Some((index, _)) = files.pop_first()
         {

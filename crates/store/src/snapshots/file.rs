@@ -102,7 +102,9 @@ impl SnapshotFile {
         let chunk = match known {
             Some(chunk) => chunk,
             None => self.chunk(number).inspect_err(|_| {
-                self.inner.is_unreadable.store(true, Ordering::Relaxed);
+                if !self.inner.is_unreadable.swap(true, Ordering::Relaxed) {
+                    metrics::counter!("halley_store_snapshots_damaged_total").increment(1);
+                }
             })?,
         };
         let from = place(offset % CHUNK_BYTES);

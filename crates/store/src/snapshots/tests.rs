@@ -188,6 +188,27 @@ fn damage_done_later_is_found_when_read() {
 }
 
 #[test]
+fn one_that_cannot_be_read_is_not_the_one_to_fall_back_to() {
+    let disk = MemoryDisk::new();
+    let snapshots = open(&disk).expect("opens");
+    let damage = |index| {
+        let flipped = disk.flip_bit(&snapshots.path(GROUP, index), 8_000);
+        flipped.expect("is there");
+    };
+    put(&snapshots, 1, 30_000).expect("writes");
+    let second = put(&snapshots, 2, 30_000).expect("writes");
+    damage(2);
+    whole(&second).expect_err("damaged");
+    put(&snapshots, 3, 30_000).expect("writes");
+    assert_eq!(snapshots.older(GROUP), Some(1));
+    assert_eq!(names(&disk).len(), 2);
+
+    damage(3);
+    let found = open(&disk).expect("opens").newest(GROUP);
+    assert_whole(&found.expect("the first one"), 30_000);
+}
+
+#[test]
 fn a_received_one_counts_once_it_is_installed() {
     let disk = MemoryDisk::new();
     let snapshots = open(&disk).expect("opens");
