@@ -270,19 +270,22 @@ impl<T: Clone> Ordered<T> {
         Some(value)
     }
 
-    /// Puts the entry numbered `from` behind all others as number `to`; `value` makes it where there is none.
-    pub(crate) fn move_last(&mut self, from: u64, to: u64, value: impl FnOnce() -> T) {
+    /// Removes the entry numbered `from`, and puts `value` behind all others as number `to`. Mostly that is the same one, and is moved.
+    pub(crate) fn move_last(&mut self, from: u64, to: u64, value: &T)
+    where
+        T: PartialEq,
+    {
         let last = self.chunks.last_entry().filter(|last| {
             let chunk = last.get();
-            chunk.len() == 1 && chunk[0].0 == from && from < to
+            chunk.len() == 1 && chunk[0].0 == from && from < to && chunk[0].1 == *value
         });
         if let Some(mut last) = last {
             // It is there already, and its chunk stays.
             Arc::make_mut(last.get_mut())[0].0 = to;
             return;
         }
-        let moved = self.remove(from);
-        self.insert(to, moved.unwrap_or_else(value));
+        let moved = self.remove(from).filter(|moved| moved == value);
+        self.insert(to, moved.unwrap_or_else(|| value.clone()));
     }
 
     /// Joins a small chunk with the next one if they fit in one; frees its unused room.

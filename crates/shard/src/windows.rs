@@ -485,7 +485,7 @@ impl<E: Retained> Windows<E> {
         window.raise(floor);
         let is_empty = window.oldest().is_none();
         let (before, now) = (before.revision.get(), floor.revision.get());
-        self.floors.move_last(before, now, || channel.clone());
+        self.floors.move_last(before, now, channel);
         is_empty
     }
 

@@ -79,9 +79,9 @@ fn numbers_stay_in_order_whatever_the_order_of_calls() {
                 let first = model.first_key_value().map_or(0, |(first, _)| *first);
                 // Often the first or the last one, which may be the only one.
                 let from = [first, last, number][random(3) as usize];
-                let value = model.remove(&from).unwrap_or(step);
+                let value = model.remove(&from).filter(|_| step % 3 > 0).unwrap_or(step);
                 let to = (last + 1).min(3_999);
-                ordered.move_last(from, to, || step);
+                ordered.move_last(from, to, &value);
                 model.insert(to, value);
             } else {
                 ordered.insert(number, step);

@@ -80,7 +80,7 @@ impl Sessions {
         }
         match added {
             Some(added) => self.put(Arc::new(added)),
-            None => self.by_turn.move_last(turn, touched.turn, || id),
+            None => self.by_turn.move_last(turn, touched.turn, &id),
         }
         Ok(effect)
     }

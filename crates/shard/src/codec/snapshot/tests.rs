@@ -235,3 +235,18 @@ fn channels_that_went_on_from_one_floor_are_read_back() {
     assert_eq!(copy.windows.window(&name(0)).unwrap().floor(), floor);
     assert_eq!(copy.windows.window(&name(1)).unwrap().floor(), floor);
 }
+
+#[test]
+fn a_channel_that_shared_its_floor_is_found_at_its_next_one() {
+    let mut windows = shard(Settings::default()).windows;
+    let floor = |offset, revision| Floor {
+        offset: Offset::new(offset),
+        revision: Revision::new(revision),
+    };
+    for index in 0..2 {
+        windows.insert(name(index), floor(4, 7), Vec::new());
+    }
+    windows.trim(&name(0), floor(5, 8));
+    let found: Vec<_> = windows.floors_after(Revision::new(7)).collect();
+    assert_eq!(found, [(Revision::new(8), &name(0))]);
+}
