@@ -16,6 +16,8 @@ use crate::{Stream, admission::REACH, identity::NodeId};
 
 /// How often a leader's message that waits looks whether it may go on.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
+/// Leaders for which a time is kept; who is forgotten waits once more.
+const LEADERS_MAX: usize = 64;
 
 /// What the others have said of this disk.
 #[derive(Debug, Default)]
@@ -31,6 +33,9 @@ impl DiskAge {
     fn takes_entries(&mut self, leader: u64, now: Duration) -> Option<bool> {
         if self.is_old {
             return Some(false);
+        }
+        if self.taken_from.len() >= LEADERS_MAX && !self.taken_from.contains_key(&leader) {
+            self.taken_from.pop_first();
         }
         (now >= *self.taken_from.entry(leader).or_insert(now + REACH)).then_some(true)
     }
@@ -101,6 +106,10 @@ mod tests {
         assert_eq!(age.takes_entries(2, REACH), None);
         age.note_no_objection(NodeId::new(2).unwrap());
         assert_eq!(age.takes_entries(2, REACH), Some(true));
+        for leader in 3..200 {
+            assert_eq!(age.takes_entries(leader, REACH), None);
+        }
+        assert_eq!(age.taken_from.len(), LEADERS_MAX);
         age.is_old = true;
         assert_eq!(age.takes_entries(2, REACH), Some(false));
     }
