@@ -109,6 +109,23 @@ impl Asker {
         ask: Ask,
         deadline: Duration,
     ) -> Result<Say, PeerError> {
+        match self.answer_or_refusal(to, group, ask, deadline).await? {
+            Say::Refused(reason) => Err(PeerError::NoAnswer(reason)),
+            say => Ok(say),
+        }
+    }
+
+    /// The same, for whoever must tell a refusal by a node of this cluster from silence.
+    ///
+    /// # Errors
+    /// [`PeerError`]
+    pub(crate) async fn answer_or_refusal(
+        &self,
+        to: NodeId,
+        group: u16,
+        ask: Ask,
+        deadline: Duration,
+    ) -> Result<Say, PeerError> {
         let address = self.address(to);
         let address =
             address.ok_or_else(|| PeerError::Unreachable(format!("{to} has no known address")))?;
@@ -122,7 +139,9 @@ impl Asker {
             )));
         }
         match said.say {
-            Some(Say::Refused(reason)) => Err(PeerError::NoAnswer(reason)),
+            Some(Say::Refused(reason)) if said.cluster != self.cluster() => {
+                Err(PeerError::NoAnswer(reason))
+            }
             Some(say) => Ok(say),
             None => Err(PeerError::NoAnswer("an empty answer".into())),
         }

@@ -24,6 +24,9 @@ use crate::{
     question::{Ask, Say},
 };
 
+/// What a release without revocations says to the question: it takes the cluster's own group for a shard.
+const EARLIER_REFUSAL: &str = "no such shard here yet";
+
 /// Up to when this node knows what was decided.
 #[derive(Debug, Default)]
 pub(super) struct Current {
@@ -96,10 +99,15 @@ impl Node {
             },
             Some(leader) => {
                 let ask = Ask::Barrier(());
-                match self.asker.ask(leader, META.0, ask, limits::ASK_MAX).await {
+                let asked = self
+                    .asker
+                    .answer_or_refusal(leader, META.0, ask, limits::ASK_MAX);
+                match asked.await {
                     Ok(Say::Revision(number)) => number,
                     // A program of a release that revokes nothing, in a cluster that cannot either.
-                    Ok(Say::Refused(_)) => return self.feature_level() < level::REVOCATIONS,
+                    Ok(Say::Refused(why)) if why == EARLIER_REFUSAL => {
+                        return self.feature_level() < level::REVOCATIONS;
+                    }
                     _ => return false,
                 }
             }
