@@ -12,10 +12,12 @@ use std::{net::SocketAddr, time::Duration};
 
 use cluster::{Cluster, Replica, calm, client, wrapped};
 use halley_chaos::Clients;
+use halley_client::Publish;
+use rustix::process::Signal;
 use support::{
     http, ports,
-    process::{Addresses, Process, halley},
-    until,
+    process::{Addresses, Process, halley, run, stdout},
+    sse, until, within,
 };
 
 /// What this program can do.
@@ -194,4 +196,100 @@ async fn rolled_there_and_back_and_finalized() {
     again.start();
     again.ready().await;
     report(&format!("releases: {}", clients.judge().await));
+}
+
+/// Starts `n1` to `n3` by the earlier program, then one that does not lead `meta` by this one, told `more`; the places of the leader
+/// and of that one.
+async fn upgrade_one(cluster: &mut Cluster, earlier: &[String], more: &[String]) -> (usize, usize) {
+    for node in &mut cluster.nodes[..3] {
+        node.tell("bootstrap-members", "n1,n2,n3");
+        node.wrapper = earlier.to_vec();
+        node.start();
+    }
+    for node in &mut cluster.nodes[..3] {
+        node.ready().await;
+    }
+    let leader = cluster.nodes[0].sees("a leader of `meta`", |status| {
+        let name = status.groups.first()?.leader.as_ref()?;
+        cluster.nodes.iter().position(|node| node.name == *name)
+    });
+    let leader = leader.await;
+    let upgraded = (leader + 1) % 3;
+    let node = &mut cluster.nodes[upgraded];
+    node.stop().await;
+    node.wrapper.clear();
+    node.arguments.extend_from_slice(more);
+    node.start();
+    node.ready().await;
+    (leader, upgraded)
+}
+
+/// It holds events back while it does not know which tokens are revoked, and the earlier program refuses that question.
+#[tokio::test]
+async fn a_node_with_tokens_delivers_under_an_earlier_leader() {
+    let Some(earlier) = earlier() else {
+        return report("SKIPPED: releases: HALLEY_TEST_EARLIER names no earlier program");
+    };
+    let mut cluster = Cluster::planned(3, &[]);
+    std::fs::create_dir_all(cluster.root.path()).expect("a folder");
+    let key = cluster.root.path().join("token.key").display().to_string();
+    run(&["key", "new", &key, "--algorithm=hs256"]).await;
+    let mint = ["token", "mint", "--subscribe=/a", "--key", &key];
+    let token = stdout(&run(&mint).await);
+    let told = [format!("--auth-keys={key}")];
+    let (leader, upgraded) = upgrade_one(&mut cluster, &earlier, &told).await;
+
+    let target = format!("/v1/sse/a?token={}", token.trim());
+    let stream = sse::Stream::open(cluster.nodes[upgraded].at.http, &target, None);
+    let mut stream = stream.await.expect("it opens");
+    let published = cluster.nodes[leader]
+        .try_publish("/a", &"news".into())
+        .await;
+    assert_eq!(published, Ok(1));
+    within("the event", async {
+        while !stream
+            .next()
+            .await
+            .expect("it goes on")
+            .data
+            .contains("news")
+        {}
+    })
+    .await;
+}
+
+/// The earlier program says `retired` from the beginning of the change.
+#[tokio::test]
+async fn a_node_replaced_under_an_earlier_leader_waits_for_its_successor() {
+    let Some(earlier) = earlier() else {
+        return report("SKIPPED: releases: HALLEY_TEST_EARLIER names no earlier program");
+    };
+    let mut cluster = Cluster::planned(4, &[]);
+    let (leader, old) = upgrade_one(&mut cluster, &earlier, &[]).await;
+    cluster.nodes[3].tell("bootstrap-members", "n1,n2,n3");
+    cluster.nodes[3].start();
+    let has_joined = cluster.nodes[leader].sees("the newcomer", |status| {
+        let is_changing = status.notices.iter().any(|one| one.contains("under way"));
+        (status.members.len() == 4 && !is_changing).then_some(())
+    });
+    has_joined.await;
+    cluster.nodes[3].signal(Signal::STOP);
+    // More entries than the earlier program lets a new voter lack.
+    let client = client([cluster.nodes[leader].at.grpc], Duration::from_secs(20));
+    for _ in 0..1_100 {
+        let published = client.publish(Publish::json("/a", "0")).await;
+        published.expect("it is stored");
+    }
+    let replaced = client.cluster_replace(&cluster.nodes[old].name, "n4").await;
+    replaced.expect("it is decided");
+    until("it has asked whether it may end", async || {
+        let node = &mut cluster.nodes[old];
+        assert_eq!(node.ended(), None);
+        node.said().contains("goes on until").then_some(())
+    })
+    .await;
+
+    cluster.nodes[3].signal(Signal::CONT);
+    let ended = until("it ends", async || cluster.nodes[old].ended()).await;
+    assert_eq!(ended.code(), Some(70));
 }

@@ -4,7 +4,7 @@
 //! acknowledged. So a started node asks all voters for the highest incarnation and the newest log id that they
 //! know of it. Invariant: it may vote only once a majority of voters, itself counted, and everybody who answered
 //! within [`REACH`] know a lower incarnation and no log id beyond its own; one answer to the contrary
-//! is final for this process.
+//! is final for this process. The voters are those that its disk knows, or newer ones that another node has told of.
 //!
 //! What a voter knows is its node table, the announcements in its unapplied log, and [`Memory`]: what it has
 //! heard since its own start.
@@ -17,6 +17,7 @@ use std::{
 use crate::{
     identity::{Incarnation, NodeId},
     meta::Process,
+    voters::Voters,
 };
 
 /// Voters have this long to be reached, however many have answered.
@@ -62,7 +63,9 @@ pub(crate) struct Admission {
     own: NodeId,
     incarnation: Incarnation,
     last: BTreeMap<Group, LogMark>,
-    voters: BTreeSet<NodeId>,
+    voters: Voters,
+    /// Those of a change that this disk has missed; else none.
+    newer: Voters,
     answered: BTreeSet<NodeId>,
     /// When a voter may be asked next.
     next: BTreeMap<NodeId, Duration>,
@@ -74,11 +77,11 @@ impl Admission {
     /// The question of `own` in its start `incarnation`, whose logs end at `last`; `voters` are those of the cluster's own
     /// group that its disk knows, itself among them if it is one.
     #[must_use]
-    pub(crate) const fn new(
+    pub(crate) fn new(
         own: NodeId,
         incarnation: Incarnation,
         last: BTreeMap<Group, LogMark>,
-        voters: BTreeSet<NodeId>,
+        voters: Voters,
         now: Duration,
     ) -> Self {
         Self {
@@ -86,6 +89,7 @@ impl Admission {
             incarnation,
             last,
             voters,
+            newer: Voters::default(),
             answered: BTreeSet::new(),
             next: BTreeMap::new(),
             old: None,
@@ -95,9 +99,19 @@ impl Admission {
 
     /// The disk knows these voters by now: it takes entries before it may vote, and who voted when it started may be
     /// gone for good. What voters that are left have answered still counts.
-    pub(crate) fn follow(&mut self, voters: BTreeSet<NodeId>) {
-        self.answered.retain(|node| voters.contains(node));
+    pub(crate) fn follow(&mut self, voters: Voters) {
+        if voters.since >= self.newer.since {
+            self.newer = Voters::default();
+        }
         self.voters = voters;
+    }
+
+    /// Another node's log names these voters. Those that the disk knows may be gone, and no leader can tell it so while its vote
+    /// is needed to elect one. They still count too: the other log's entry may never be committed.
+    pub(crate) fn hear_of(&mut self, voters: Voters) {
+        if voters.since > self.voters.since {
+            self.newer = voters;
+        }
     }
 
     /// Whom to ask now; each is asked again when it failed or stays silent.
@@ -118,9 +132,9 @@ impl Admission {
         self.next.insert(from, now + ASK_EVERY);
     }
 
-    /// `from` answers.
+    /// `from` answers. Who is no voter any more can still object.
     pub(crate) fn answered(&mut self, from: NodeId, known: &Known) {
-        if !self.voters.contains(&from) {
+        if !self.next.contains_key(&from) && !self.to_ask().contains(&from) {
             return;
         }
         self.answered.insert(from);
@@ -163,9 +177,9 @@ impl Admission {
         if missing.is_empty() {
             return Verdict::MayVote;
         }
-        let itself = usize::from(self.voters.contains(&self.own));
-        let majority = self.voters.len() / 2 + 1;
-        if self.answered.len() + itself >= majority && now >= self.started + REACH {
+        let agrees = |node: &NodeId| *node == self.own || self.answered.contains(node);
+        let has_majority = self.voters.has_majority(agrees) || self.newer.has_majority(agrees);
+        if has_majority && now >= self.started + REACH {
             return Verdict::MayVote;
         }
         Verdict::Waiting(format!(
@@ -174,9 +188,14 @@ impl Admission {
         ))
     }
 
+    fn to_ask(&self) -> BTreeSet<NodeId> {
+        let voters = self.voters.iter().chain(self.newer.iter());
+        voters.filter(|node| *node != self.own).collect()
+    }
+
     fn missing(&self) -> impl Iterator<Item = NodeId> {
-        let open = |node: &&NodeId| **node != self.own && !self.answered.contains(node);
-        self.voters.iter().filter(open).copied()
+        let asked = self.to_ask().into_iter();
+        asked.filter(|node| !self.answered.contains(node))
     }
 }
 
@@ -291,8 +310,15 @@ mod tests {
 
     fn admission(voters: &[u64]) -> Admission {
         let last = [(0, at(3, 10)), (1, at(2, 5))].into();
-        let voters = voters.iter().copied().map(node).collect();
+        let voters = Voters::founders(voters.iter().copied().map(node));
         Admission::new(node(1), Incarnation::new(7), last, voters, NOW)
+    }
+
+    fn voters_since(index: u64, ids: [u64; 3]) -> Voters {
+        Voters {
+            since: at(1, index),
+            sets: vec![ids.map(node).into()],
+        }
     }
 
     fn known(incarnation: u64, last: &[(Group, LogMark)]) -> Known {
@@ -385,6 +411,29 @@ mod tests {
     }
 
     #[test]
+    fn a_voter_that_was_removed_since_it_was_asked_can_object_but_not_consent() {
+        let mut asking = admission(&[1, 2, 3]);
+        asking.ask(NOW);
+        asking.follow(voters_since(1, [1, 2, 4]));
+        asking.answered(node(3), &known(6, &[]));
+        assert!(matches!(asking.verdict(NOW + REACH), Verdict::Waiting(_)));
+        asking.answered(node(3), &known(7, &[]));
+        assert!(matches!(asking.verdict(NOW), Verdict::OldDisk(_)));
+    }
+
+    #[test]
+    fn voters_of_another_log_count_only_while_they_are_newer() {
+        let mut asking = admission(&[1, 2, 3]);
+        asking.hear_of(voters_since(5, [1, 2, 4]));
+        assert_eq!(asking.ask(NOW), [2, 3, 4].map(node));
+        asking.answered(node(4), &Known::default());
+        assert_eq!(asking.verdict(NOW + REACH), Verdict::MayVote);
+        asking.follow(voters_since(9, [1, 2, 5]));
+        asking.hear_of(voters_since(5, [1, 2, 4]));
+        assert!(matches!(asking.verdict(NOW + REACH), Verdict::Waiting(_)));
+    }
+
+    #[test]
     fn marks_of_many_processes_are_folded_and_not_forgotten() {
         let mut memory = Memory::default();
         for process in 1..=9 {
@@ -435,7 +484,7 @@ mod tests {
         asking.answered(node(2), &known(6, &[]));
         let late = NOW + REACH;
         assert!(matches!(asking.verdict(late), Verdict::Waiting(_)));
-        asking.follow([1, 2, 3].map(node).into());
+        asking.follow(voters_since(1, [1, 2, 3]));
         assert_eq!(asking.verdict(late), Verdict::MayVote);
     }
 }

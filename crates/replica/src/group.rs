@@ -45,6 +45,8 @@ use crate::{
     },
 };
 
+pub(crate) use upkeep::Standing;
+
 type OwnRaft = Raft<Types, GroupState>;
 
 /// Where a conflict lies that names no place: before every entry.

@@ -121,7 +121,7 @@ impl Meta {
     }
 
     /// Whether `node` was replaced. Its votes and answers count in a group until that group has followed
-    /// ([`Meta::change`]); anything else of it is refused from the start.
+    /// ([`Meta::change`]); it is refused once all have.
     #[must_use]
     pub(crate) fn is_retired(&self, node: NodeId) -> bool {
         self.node(node)

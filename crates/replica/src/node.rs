@@ -13,9 +13,11 @@ mod gone;
 mod hints;
 mod keeper;
 mod levels;
+mod members;
 mod old_disk;
 mod pace;
 mod reach;
+mod retiring;
 mod routing;
 mod space;
 mod time;
@@ -52,6 +54,7 @@ use crate::{
     room::{DataRoom, Scarce},
     shard::Shard,
     submit::Submitter,
+    voters::Voters,
 };
 
 pub(crate) use answering::NodeAnswering;
@@ -83,6 +86,8 @@ pub(crate) struct Node {
     voting: AtomicBool,
     /// Held by whoever gives or takes the vote.
     disk_age: Mutex<old_disk::DiskAge>,
+    /// The newest voters of the cluster's own group that others have named in their greetings.
+    newest_voters: Mutex<Voters>,
     /// Proposals have stopped: the disk is full.
     full: AtomicBool,
     /// Another replica has room for what this one cannot store.
@@ -95,8 +100,7 @@ pub(crate) struct Node {
     calm: AtomicBool,
     /// It gives its leaderships away and takes none.
     handing_over: AtomicBool,
-    /// Another node has its place in a shard.
-    has_left: AtomicBool,
+    retiring: retiring::Retiring,
     closing: AtomicBool,
     /// Who answered lately at which of the addresses that this node was told, and when.
     whereabouts: Mutex<BTreeMap<String, (NodeId, Duration)>>,
@@ -195,6 +199,7 @@ impl Node {
             moved: Notify::new(),
             voting: AtomicBool::new(false),
             disk_age: Mutex::default(),
+            newest_voters: Mutex::default(),
             saving: tokio::sync::Mutex::default(),
             full: AtomicBool::new(false),
             relieved: AtomicBool::new(true),
@@ -202,7 +207,7 @@ impl Node {
             free: AtomicU64::new(0),
             calm: AtomicBool::new(false),
             handing_over: AtomicBool::new(false),
-            has_left: AtomicBool::new(false),
+            retiring: retiring::Retiring::default(),
             closing: AtomicBool::new(false),
             whereabouts: Mutex::default(),
             unreached: Mutex::default(),

@@ -10,7 +10,12 @@ use halley_shard::{ClusterId, codec::Codec};
 use prost::Message;
 
 use super::{FormationRecord, RecordForm};
-use crate::{Bootstrap, identity::NodeId, malformed::Malformed};
+use crate::{
+    Bootstrap,
+    identity::NodeId,
+    malformed::Malformed,
+    voters::{Voters, VotersForm},
+};
 
 const WHAT: &str = "greeting";
 
@@ -66,6 +71,10 @@ pub(crate) struct Hello {
     pub(crate) greeting: Greeting,
     /// To be stored before the answer, which says so by carrying it.
     pub(crate) offer: Option<FormationRecord>,
+    /// Where the asker is, for a node that has missed its joining. Earlier releases leave it empty.
+    pub(crate) address: String,
+    /// Those of the cluster's own group, as the asker's log has them. Earlier releases name none.
+    pub(crate) voters: Voters,
 }
 
 impl Greeting {
@@ -93,6 +102,8 @@ impl Hello {
         let form = HelloForm {
             greeting: Some((&self.greeting).into()),
             offer: self.offer.as_ref().map(RecordForm::from),
+            address: self.address.clone(),
+            voters: Some((&self.voters).into()),
         };
         form.encode_to_vec().into()
     }
@@ -109,6 +120,8 @@ impl Hello {
         Ok(Self {
             greeting: greeting.try_into()?,
             offer: form.offer.map(FormationRecord::try_from).transpose()?,
+            address: form.address,
+            voters: form.voters.unwrap_or_default().into(),
         })
     }
 }
@@ -135,6 +148,10 @@ struct HelloForm {
     greeting: Option<GreetingForm>,
     #[prost(message, optional, tag = "2")]
     offer: Option<RecordForm>,
+    #[prost(string, tag = "3")]
+    address: String,
+    #[prost(message, optional, tag = "4")]
+    voters: Option<VotersForm>,
 }
 
 impl From<&Greeting> for GreetingForm {

@@ -310,6 +310,8 @@ fn greetings_keep_their_bytes() {
     let hello = Hello {
         greeting: holding("n2", 2).greeting(),
         offer: Some(record()),
+        address: "n2:7400".into(),
+        voters: crate::voters::Voters::founders(NodeId::new(2)),
     };
     assert_eq!(Hello::decode(&hello.encode()), Ok(hello.clone()));
     let greeting = hello.greeting;

@@ -13,6 +13,7 @@ use crate::{
     limits,
     question::{NodeProgress, ProgressForm},
     raft::{LogId, Types},
+    voters::Voters,
 };
 
 /// Who is in a group, as this node's log has it.
@@ -32,6 +33,11 @@ impl Standing {
     /// Whether a change is under way.
     pub(crate) const fn changing(&self) -> bool {
         self.uncommitted || self.joint
+    }
+
+    /// Voters and learners.
+    pub(crate) fn members(&self) -> BTreeSet<NodeId> {
+        &self.voters | &self.learners
     }
 }
 
@@ -59,11 +65,16 @@ impl Group {
         }
     }
 
+    /// Who votes, as Raft has told everybody.
+    pub(crate) fn told_voters(&self) -> Voters {
+        let metrics = self.raft.server_metrics();
+        Voters::from(metrics.borrow_watched().membership_config.as_ref())
+    }
+
     /// Who votes, asked of Raft itself: what it tells everybody begins empty and follows a little later.
-    pub(crate) async fn voters(&self) -> BTreeSet<NodeId> {
+    pub(crate) async fn voters(&self) -> Voters {
         let read = |state: &openraft::RaftState<Types>| {
-            let effective = state.membership_state.effective();
-            effective.voter_ids().filter_map(NodeId::new).collect()
+            Voters::from(state.membership_state.effective().as_ref())
         };
         let asked = self.within(self.raft.with_raft_state(read)).await;
         asked.unwrap_or_default()
@@ -139,12 +150,6 @@ impl Group {
         let mut nodes = progress.nodes.iter();
         let known = nodes.find(|known| known.node == node.get())?;
         Some(progress.newest.saturating_sub(known.index))
-    }
-
-    /// Whether `node` has about all that this leader has.
-    pub(crate) fn is_current(&self, node: NodeId) -> bool {
-        let lacks = self.lacks(node);
-        lacks.is_some_and(|lacks| lacks <= limits::KEEP_ENTRIES)
     }
 
     /// Takes `node` in as a learner. Answers at once; it catches up later.

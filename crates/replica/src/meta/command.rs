@@ -124,11 +124,6 @@ pub(crate) enum ChangeKind {
 }
 
 impl Change {
-    /// Whether it takes the vote of `node`.
-    pub(crate) fn retires(&self, node: NodeId) -> bool {
-        matches!(self.kind, ChangeKind::Replace { old, .. } if old == node)
-    }
-
     /// Whether it gives `node` the vote of another.
     pub(crate) fn brings(&self, node: NodeId) -> bool {
         matches!(self.kind, ChangeKind::Replace { new, .. } if new == node)

@@ -3,11 +3,7 @@
 //! Invariant: a started disk votes only after the others said that they know none newer; a disk that was
 //! replaced, or of which a later start is known, does not vote at all, and a start that finds that out is not counted on the disk.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use halley_shard::level;
 use halley_store::{GroupId, Snapshots, Wal};
@@ -16,11 +12,12 @@ use openraft::EntryPayload;
 use super::{Node, begin::META, held};
 use crate::{
     admission::{Admission, Known, LogMark, Verdict},
-    identity::{Identity, Incarnation, NodeId},
+    identity::{Incarnation, NodeId},
     limits,
-    meta::{About, MetaCommand, MetaRefusal, MetaReply},
+    meta::{About, Change, ChangeKind, MetaCommand, MetaRefusal, MetaReply},
     question::{Ask, Say, StartForm},
     raft::{Entry, log::GroupLog, machine::described},
+    voters::Voters,
 };
 
 impl Node {
@@ -68,6 +65,7 @@ impl Node {
                     if !voters.is_empty() {
                         admission.follow(voters);
                     }
+                    admission.hear_of(held(&self.newest_voters).clone());
                     admission.ask(now)
                 };
                 for voter in due {
@@ -83,14 +81,14 @@ impl Node {
 
     /// The voters that this disk knows. One that knows its cluster and no voter has lost something: it waits for what
     /// the others send it.
-    async fn voters_to_ask(&self) -> BTreeSet<NodeId> {
+    async fn voters_to_ask(&self) -> Voters {
         let meta = self.meta().expect("admission follows opening");
         loop {
             let mut voters = meta.group.voters().await;
             if voters.is_empty() {
                 let record = held(&self.identity).formation.clone();
                 let founders = record.into_iter().flat_map(|record| record.members);
-                voters.extend(founders.map(|(_, id)| id));
+                voters = Voters::founders(founders.map(|(_, id)| id));
             }
             if !voters.is_empty() {
                 return voters;
@@ -165,7 +163,7 @@ impl Node {
         let meta = self.meta().expect("an announcement follows opening");
         Arc::clone(&self).announce().await;
         let mut said = clock.monotonic();
-        while !meta.machine.with(|state| state.is_retired(self.me())) {
+        while !self.is_replaced() {
             clock.next(limits::TICK_EVERY).await;
             // A learner that was out of reach for long may have been let go, and a voter replaced: they hear of nothing.
             let learns = meta
@@ -209,7 +207,7 @@ impl Node {
             }
             self.say_start().await;
             // It would never see its row.
-            if self.is_old() {
+            if self.is_old() || self.is_replaced() {
                 return;
             }
             self.env.clock.next(limits::KEEP_EVERY).await;
@@ -232,29 +230,29 @@ impl Node {
         } else {
             MetaCommand::Join { node, about }
         };
-        match self.propose_meta(&command, limits::ASK_MAX).await {
-            Some(MetaReply::Refused(refusal)) => self.announcement_refused(&refusal).await,
-            Some(MetaReply::Done) | None => {}
-        }
-    }
-
-    async fn announcement_refused(&self, refusal: &MetaRefusal) {
-        let me = self.me();
-        if matches!(refusal, MetaRefusal::OldIncarnation { node, .. } if *node == me)
-            && self.note_old()
-        {
+        let decided = self.propose_meta(&command, limits::ASK_MAX).await;
+        let Some(MetaReply::Refused(refusal)) = decided else {
+            return;
+        };
+        if matches!(refusal, MetaRefusal::OldIncarnation { .. }) && self.note_old() {
             self.write_identity().await;
         }
-        self.notice("membership", refusal.to_string());
-        if *refusal == (MetaRefusal::Retired { node: me }) {
-            // Noted on the disk: it is put aside at the next start, which begins a new node.
-            let identity = held(&self.identity).clone();
-            self.save(Identity {
-                retired: true,
-                ..identity
-            })
-            .await;
-            (self.ground.fatal)(refusal.to_string());
+        match &refusal {
+            MetaRefusal::Retired { .. } => self.end_if_let_go().await,
+            // No change holds up an announcement but that of a retired node.
+            MetaRefusal::Busy { .. } if is_known => self.note_replaced(),
+            MetaRefusal::Busy {
+                change:
+                    Change {
+                        kind: ChangeKind::Replace { new, .. },
+                        ..
+                    },
+            } => {
+                let way_out = "only an empty node with its name can join and take its place";
+                let text = format!("{refusal}; if the disk of {new} is lost, {way_out}");
+                self.notice("membership", text);
+            }
+            _ => self.notice("membership", refusal.to_string()),
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::{
     group::Unanswered,
     identity::{Incarnation, NodeId},
     limits,
-    meta::{Meta, MetaCommand, MetaRefusal, MetaReply, Process},
+    meta::{MetaCommand, Process},
     packer::Outcome,
     packet::Packet,
     question::{Ask, KnownForm, KnownLast, LaneHead, Question, Said, Say, StartForm},
@@ -108,15 +108,7 @@ impl Node {
 
     /// Whether `from` still counts: a node that was replaced does until its replacement has reached every group.
     fn check_standing(&self, from: u64) -> Result<(), String> {
-        let retired = self.meta().is_some_and(|meta| {
-            meta.machine.with(|state| {
-                NodeId::new(from).is_some_and(|from| {
-                    state.is_retired(from)
-                        && state.change().is_none_or(|change| !change.retires(from))
-                })
-            })
-        });
-        if retired {
+        if NodeId::new(from).is_some_and(|from| self.is_let_go(from)) {
             return Err(format!(
                 "node {from:016x} was replaced: its disk may not come back"
             ));
@@ -201,6 +193,7 @@ impl Node {
             Ok(hello) => hello,
             Err(error) => return Say::Refused(error.to_string()),
         };
+        self.note_hello(&hello);
         let now = self.env.clock.monotonic();
         {
             let mut formation = held(&self.formation);
@@ -229,13 +222,16 @@ impl Node {
         }
     }
 
-    /// Whether this node takes leaderships over: not while it hands its own over, or its disk is full.
+    /// Whether this node takes leaderships over: not while it hands its own over, is being replaced, or its disk is full.
     ///
     /// # Errors
     /// Why it does not, for people.
     pub(super) fn takes_leaderships(&self) -> Result<(), String> {
         if self.handing_over.load(Ordering::Acquire) {
             return Err("this node is going down".into());
+        }
+        if self.is_replaced() {
+            return Err("this node is being replaced".into());
         }
         self.proposals_may_go_on()
             .map_err(|error| error.to_string())
@@ -286,10 +282,10 @@ impl Node {
         }
     }
 
-    /// Has a command decided for `from`, who is told who else leads; a node that nobody knows yet could not find that one.
+    /// Has a command decided for `from`, who is told who else leads; a node that is no member may not find that one.
     async fn propose_meta_for(&self, from: u64, command: Bytes) -> Say {
         let said = self.propose_meta_here(command.clone()).await;
-        let is_known = self.meta().is_some_and(|meta| {
+        let is_member = self.meta().is_some_and(|meta| {
             let Some(from) = NodeId::new(from) else {
                 return false;
             };
@@ -300,11 +296,11 @@ impl Node {
                 if learners.contains(&from) {
                     asking.insert(from, self.env.clock.monotonic());
                 }
-                state.node(from).is_some()
+                state.node(from).is_some() && !state.is_retired(from)
             })
         });
         match said {
-            Say::Elsewhere(leader) if !is_known && leader != self.me().get() => {
+            Say::Elsewhere(leader) if !is_member && leader != self.me().get() => {
                 let Some(leader) = NodeId::new(leader) else {
                     return said;
                 };
@@ -325,10 +321,7 @@ impl Node {
             return Say::Elsewhere(0);
         };
         match meta.group.have_applied(command).await {
-            Ok(Answer::Meta(reply)) => {
-                let reply = meta.machine.with(|state| not_before_its_time(state, reply));
-                Say::Meta(reply.encode())
-            }
+            Ok(Answer::Meta(reply)) => Say::Meta(self.not_before_its_time(reply).encode()),
             Ok(_) | Err(Unanswered::Unknown) => Say::Refused("the outcome is unknown".into()),
             Err(Unanswered::Elsewhere(leader)) => Say::Elsewhere(leader.map_or(0, NodeId::get)),
         }
@@ -370,20 +363,5 @@ impl Node {
         }
         let pushed = shard.packer.push(packet);
         pushed.map(|(_, outcome)| outcome).map_err(Outcome::Failed)
-    }
-}
-
-/// `reply`, unless it would end a node that was replaced and whose vote still counts in some group: that one is told of the
-/// change, and asks again. The state's own reply must be the same in every release; what is passed on need not be.
-fn not_before_its_time(state: &Meta, reply: MetaReply) -> MetaReply {
-    match (reply, state.change()) {
-        (MetaReply::Refused(MetaRefusal::Retired { node }), Some(change))
-            if change.retires(node) =>
-        {
-            MetaReply::Refused(MetaRefusal::Busy {
-                change: change.clone(),
-            })
-        }
-        (reply, _) => reply,
     }
 }

@@ -344,8 +344,8 @@ impl Node {
                 Action::Store(record) => self.store(record).await,
                 Action::Offer { to, record } => {
                     let hello = Hello {
-                        greeting: greeting.clone(),
                         offer: Some(record),
+                        ..self.hello(&greeting)
                     };
                     self.spawn("formation-offer", Arc::clone(self).greet(to, hello));
                 }
@@ -504,11 +504,11 @@ impl Node {
                 return None;
             }
             let known = self.meta().and_then(|meta| {
-                let retired = meta.machine.with(|state| state.is_retired(self.me()));
                 // One that led when it was replaced hears of no other leader, and takes itself for it for ever.
-                let leads_nobody = retired || self.reach.is_alone(META);
-                // An old copy hears of none either.
-                let leader = meta.group.leader().filter(|_| !self.is_old());
+                let leads_nobody = self.is_replaced() || self.reach.is_alone(META);
+                // Nor does an old copy hear of one, or a replaced node whose last leader is gone.
+                let is_stale = self.is_old() || self.reach.sight(META).leaderless_since.is_some();
+                let leader = meta.group.leader().filter(|_| !is_stale);
                 leader.filter(|leader| !leads_nobody || *leader != self.me())
             });
             let leader = hints.take().or(known).or_else(|| self.somebody(&mut turn));
@@ -535,13 +535,10 @@ impl Node {
         }
     }
 
-    /// Nodes that were found, in turn.
+    /// Nodes that answer, in turn.
     fn somebody(&self, turn: &mut usize) -> Option<NodeId> {
-        let found: BTreeSet<NodeId> = held(&self.whereabouts)
-            .values()
-            .map(|(node, _)| *node)
-            .collect();
-        let others: Vec<_> = found
+        let others: Vec<_> = self
+            .answering_nodes()
             .into_iter()
             .filter(|node| *node != self.me())
             .collect();

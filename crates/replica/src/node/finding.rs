@@ -10,7 +10,6 @@ use crate::{
     formation::{Greeting, Hello},
     identity::NodeId,
     limits,
-    meta::Meta,
     question::{Ask, Say},
 };
 
@@ -18,10 +17,10 @@ impl Node {
     /// Asks every address who is there, each in a task of its own.
     pub(super) fn greet_all(self: &Arc<Self>, greeting: &Greeting) {
         let mut addresses: BTreeSet<_> = self.config.peers.iter().cloned().collect();
-        if let Some(meta) = self.meta() {
-            addresses.extend(meta.machine.with(counting));
-            addresses.remove("");
-        }
+        let members = self.table_addresses().into_iter();
+        let members = members.filter(|(node, _)| !self.is_let_go(*node));
+        addresses.extend(members.map(|(_, address)| address));
+        addresses.remove("");
         held(&self.unreached).retain(|address, _| addresses.contains(address));
         let now = self.env.clock.monotonic();
         for (address, (node, when)) in &*held(&self.whereabouts) {
@@ -30,11 +29,34 @@ impl Node {
             }
         }
         for address in addresses {
-            let hello = Hello {
-                greeting: greeting.clone(),
-                offer: None,
-            };
+            let hello = self.hello(greeting);
             self.spawn("greeting", Arc::clone(self).greet(address, hello));
+        }
+    }
+
+    /// What this node says of itself when it asks who is there.
+    pub(super) fn hello(&self, greeting: &Greeting) -> Hello {
+        let voters = self.meta().map(|meta| meta.group.told_voters());
+        Hello {
+            greeting: greeting.clone(),
+            offer: None,
+            address: self.config.addresses.peer.clone(),
+            voters: voters.unwrap_or_default(),
+        }
+    }
+
+    /// Takes from a node of its cluster what this one may have missed: where that node is, and who votes.
+    pub(super) fn note_hello(&self, hello: &Hello) {
+        let Greeting { node, cluster, .. } = hello.greeting;
+        if cluster.is_none_or(|cluster| cluster.get() != self.asker.cluster()) {
+            return;
+        }
+        if self.is_heard(node) != Some(true) {
+            self.asker.set_address(node, &hello.address);
+        }
+        let mut newest = held(&self.newest_voters);
+        if hello.voters.since > newest.since {
+            newest.clone_from(&hello.voters);
         }
     }
 
@@ -77,16 +99,21 @@ impl Node {
         }
     }
 
-    /// Takes the addresses of the node table; those of founders came with their greetings.
-    pub(super) fn note_addresses(&self) {
-        let Some(meta) = self.meta() else { return };
-        let known: Vec<_> = meta.machine.with(|state| {
+    fn table_addresses(&self) -> Vec<(NodeId, String)> {
+        let Some(meta) = self.meta() else {
+            return Vec::new();
+        };
+        meta.machine.with(|state| {
             let nodes = state.nodes().iter();
             nodes
                 .map(|(node, record)| (*node, record.addresses.peer.clone()))
                 .collect()
-        });
-        for (node, address) in known {
+        })
+    }
+
+    /// Takes the addresses of the node table; those of founders came with their greetings.
+    pub(super) fn note_addresses(&self) {
+        for (node, address) in self.table_addresses() {
             if self.asker.address(node).is_none() {
                 self.asker.set_address(node, &address);
             }
@@ -117,16 +144,4 @@ impl Node {
             .map(|(address, why)| format!("; {address} is not reached: {why}"))
             .collect()
     }
-}
-
-/// The addresses of all nodes but those that were replaced, or let go; who is being replaced still votes.
-fn counting(meta: &Meta) -> Vec<String> {
-    let counts = |node: NodeId| {
-        let mut change = meta.change().into_iter();
-        !meta.is_retired(node) || change.any(|change| change.retires(node))
-    };
-    let nodes = meta.nodes().iter().filter(|(node, _)| counts(**node));
-    nodes
-        .map(|(_, record)| record.addresses.peer.clone())
-        .collect()
 }

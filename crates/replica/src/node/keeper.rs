@@ -4,7 +4,6 @@
 //! nothing else.
 
 use std::{
-    collections::BTreeSet,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -12,7 +11,7 @@ use std::{
 use halley_log::{settings, shares};
 use halley_shard::{Command, level};
 
-use super::{Node, begin::META, held, space::Asked};
+use super::{Node, begin::META, held, members::Waits, space::Asked};
 use crate::{
     group::Group,
     identity::NodeId,
@@ -31,10 +30,11 @@ impl Node {
         let (mut ticked, mut spread) = (started, started);
         let mut compared = false;
         let (mut asked, mut logged) = (Asked::default(), 0);
+        let mut waits = Waits::default();
         loop {
             self.look_at_disk().await;
             self.keep_logs(&mut asked).await;
-            self.keep_members().await;
+            self.keep_members(&mut waits).await;
             let is_out = self.is_replaced() || self.is_old();
             // Whoever leads brings a newcomer up to date, and a node that is to go may not reach the one in its place.
             if is_out || self.handing_over.load(Ordering::Acquire) {
@@ -67,30 +67,6 @@ impl Node {
             self.choose_pace(&mut logged);
             self.next_look().await;
         }
-    }
-
-    /// Whether another node has its place, or is to have it.
-    fn is_replaced(&self) -> bool {
-        let meta = self.meta();
-        meta.is_some_and(|meta| meta.machine.with(|state| state.is_retired(self.me())))
-    }
-
-    /// Nothing new comes to an old copy of a disk, nor of a shard that has another node in the place of this one: readers go on elsewhere.
-    fn let_readers_go(&self) {
-        let left = |shard: &&Arc<Shard>| {
-            let group = &shard.group;
-            !group.leads() && group.silence_of_leaders() > group.patience()
-        };
-        for shard in self.shards().iter().filter(left) {
-            shard.source.close();
-            self.has_left.store(true, Ordering::Release);
-            self.moved.notify_waiters();
-        }
-    }
-
-    /// Whether that has happened.
-    pub(crate) fn has_left(&self) -> bool {
-        self.has_left.load(Ordering::Acquire)
     }
 
     /// Warns where this node's file seeds settings that the cluster does not have any more: they count for nothing.
@@ -130,24 +106,6 @@ impl Node {
         for shard in self.shards().iter().filter(|shard| shard.group.leads()) {
             if shard.source.with(|feed| feed.shard().lags()) {
                 shard.packer.push_own(&Command::Tick);
-            }
-        }
-    }
-
-    /// Moves the members of the groups that this node leads to where the node table wants them.
-    async fn keep_members(&self) {
-        let Some(meta) = self.meta() else { return };
-        let wanted = meta.machine.with(|state| {
-            let formed = state.cluster().is_some();
-            formed.then(|| (state.voters(), state.learners()))
-        });
-        let Some((voters, learners)) = wanted else {
-            return;
-        };
-        for group in self.groups().iter().filter(|group| group.leads()) {
-            let moved = self.soon(move_members(group, &voters, &learners)).await;
-            if let Err(error) = moved.unwrap_or_else(|| Err("no majority answers".into())) {
-                tracing::debug!(group = group.name(), %error, "members are not moved yet");
             }
         }
     }
@@ -392,35 +350,4 @@ fn outlook(group: &Group, progress: &ProgressForm, old: NodeId) -> GroupOutlook 
         behind: behind.collect(),
         idle: !progress.changing,
     }
-}
-
-/// One step of a group that this node leads towards `voters` and `learners`.
-async fn move_members(
-    group: &Group,
-    voters: &BTreeSet<NodeId>,
-    learners: &BTreeSet<NodeId>,
-) -> Result<(), String> {
-    let standing = group.standing();
-    // A joint membership that is committed may be all that a leader before this one came to do: it is gone on from.
-    // Planted: see docs/internals/planted-bugs.md.
-    if standing.uncommitted || (standing.joint && cfg!(halley_bug = "joint_forgotten")) {
-        return Ok(());
-    }
-    let present: BTreeSet<_> = standing.voters.union(&standing.learners).copied().collect();
-    let wanted: BTreeSet<_> = voters.union(learners).copied().collect();
-    if let Some(missing) = wanted.difference(&present).next() {
-        return group.add_learner(*missing).await;
-    }
-    if standing.voters != *voters {
-        let mut incoming = voters.difference(&standing.voters);
-        if incoming.all(|node| group.is_current(*node)) {
-            return group.change_voters(voters).await;
-        }
-        return Ok(());
-    }
-    let leaving: BTreeSet<_> = standing.learners.difference(learners).copied().collect();
-    if !leaving.is_empty() {
-        return group.remove_learners(leaving).await;
-    }
-    Ok(())
 }

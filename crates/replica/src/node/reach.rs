@@ -148,14 +148,12 @@ impl Node {
         unreached: bool,
         now: Option<Duration>,
     ) {
-        let voters = group.known_voters();
+        let voters = group.told_voters();
         if voters.is_empty() {
             return;
         }
         let deaf = group.deaf();
-        let is_heard = |voter: &&NodeId| there.contains(voter) && !deaf.contains(voter);
-        let heard = voters.iter().filter(is_heard).count();
-        let alone = 2 * heard <= voters.len();
+        let alone = !voters.has_majority(|voter| there.contains(voter) && !deaf.contains(voter));
         let leads = |leader| there.contains(&leader) && !(alone && leader == self.me());
         let leaderless = !group.leader().is_some_and(leads);
         let before = self.reach.sight(group.id());

@@ -14,7 +14,7 @@ use std::{
 };
 
 use halley_env::{BoxFuture, Clock, Disk, Env, InlineSpawn, MemoryDisk, Rng, SystemClock};
-use halley_log::{Group, Publisher, ShardLog};
+use halley_log::{Group, PublishError, Publisher, ShardLog};
 use halley_replica::{Addresses, Bootstrap, DiskBounds, Keeping, Replica, ReplicaConfig, Timing};
 use halley_shard::{ChannelName, Content, Publication, Settings, ShardCount};
 
@@ -260,9 +260,20 @@ impl Cluster {
 
     /// Publishes one event with so many bytes of data at a replica; its offset.
     pub(crate) async fn publish(&self, index: usize, bytes: usize) -> u64 {
+        let published = self.publish_to(index, "/a", bytes).await;
+        published.expect("it is stored")
+    }
+
+    /// The same to `channel`, where it may fail.
+    pub(crate) async fn publish_to(
+        &self,
+        index: usize,
+        channel: &str,
+        bytes: usize,
+    ) -> Result<u64, PublishError> {
         let seed = 99 + PUBLISHERS.fetch_add(1, Ordering::Relaxed);
         let publication = Publication {
-            channel: ChannelName::parse("/a").expect("a name"),
+            channel: ChannelName::parse(channel).expect("a name"),
             content: Content {
                 content_type: "text/plain".into(),
                 data: vec![b'x'; bytes].into(),
@@ -274,7 +285,7 @@ impl Cluster {
             .publish(vec![publication], Duration::from_secs(10))
             .await;
         let published = published.into_iter().next().expect("one result");
-        published.expect("it is stored").0.offset.get()
+        Ok(published?.0.offset.get())
     }
 
     /// The first shard, as a replica sees it.

@@ -17,6 +17,7 @@ use tokio::sync::Notify;
 pub(crate) struct Net {
     state: Mutex<State>,
     changed: Notify,
+    healed: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -69,10 +70,12 @@ impl Net {
         self.state().slow.insert(to.into(), each);
     }
 
+    /// What a slow line holds arrives too: Raft opens no other stream while one that it gave up is not read on.
     pub(crate) fn heal(&self) {
         let mut state = self.state();
         state.cut.clear();
         state.slow.clear();
+        self.healed.notify_waiters();
     }
 
     /// How many questions were sent to `to`.
@@ -187,8 +190,9 @@ impl Peers for Cable {
             let up = up.then(move |message| {
                 let delay = way.delay_to(&end, &message);
                 way.note(lane, &end, false);
+                let way = Arc::clone(&way);
                 async move {
-                    tokio::time::sleep(delay).await;
+                    let _either = tokio::time::timeout(delay, way.healed.notified()).await;
                     Ok(message)
                 }
             });

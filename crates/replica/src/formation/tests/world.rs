@@ -312,7 +312,12 @@ impl World {
 
     fn question(&self, at: usize, offer: Option<FormationRecord>) -> Message {
         let greeting = self.nodes[at].machine.as_ref().unwrap().greeting();
-        Message::Question(Rc::new(Hello { greeting, offer }))
+        Message::Question(Rc::new(Hello {
+            greeting,
+            offer,
+            address: String::new(),
+            voters: crate::voters::Voters::default(),
+        }))
     }
 
     fn act(&mut self, at: usize, action: Action) {
