@@ -6,6 +6,7 @@
 mod admit;
 mod answering;
 mod begin;
+mod contacts;
 mod current;
 mod describe;
 mod finding;
@@ -118,6 +119,7 @@ pub(crate) struct Node {
     forming_said: Mutex<Duration>,
     clocks: time::Clocks,
     reach: reach::Reach,
+    contacts: contacts::Contacts,
     senders: gone::Senders,
     current: current::Current,
     tasks: Mutex<Vec<Task>>,
@@ -183,6 +185,7 @@ impl Node {
             submitter: Submitter::new(asker.clone(), env.clone()),
             clocks: time::Clocks::new(),
             reach: reach::Reach::default(),
+            contacts: contacts::Contacts::default(),
             senders: gone::Senders::default(),
             current: current::Current::default(),
             config,

@@ -32,7 +32,7 @@ pub(crate) struct Question {
     pub(crate) process: u64,
     #[prost(
         oneof = "Ask",
-        tags = "10, 11, 12, 13, 14, 20, 22, 23, 24, 25, 26, 27, 28, 29"
+        tags = "10, 11, 12, 13, 14, 20, 22, 23, 24, 25, 26, 27, 28, 29, 32"
     )]
     pub(crate) ask: Option<Ask>,
 }
@@ -68,7 +68,7 @@ pub(crate) enum Ask {
     /// How far is each node in the group, as its leader knows?
     #[prost(message, tag = "26")]
     Progress(()),
-    /// Do you take leaderships over? Not who may not vote, has no room on its disk, or goes down.
+    /// Do you take leaderships over? Not who may not vote, has no room on its disk, goes down, or has too few contacts.
     #[prost(message, tag = "27")]
     Votes(()),
     /// Which feature level does your program know? Those of the first release refuse the question.
@@ -77,6 +77,9 @@ pub(crate) enum Ask {
     /// Of which release is your program? Earlier ones refuse the question.
     #[prost(message, tag = "29")]
     Version(()),
+    /// Whom do you reach that reaches you too? Who could not lead refuses the question, and so do earlier releases.
+    #[prost(message, tag = "32")]
+    Contacts(()),
 }
 
 /// A start of a disk, and the process that it is.
@@ -97,7 +100,7 @@ pub(crate) struct Said {
     pub(crate) from: u64,
     #[prost(
         oneof = "Say",
-        tags = "10, 11, 12, 14, 20, 22, 23, 24, 25, 26, 28, 29, 30, 31"
+        tags = "10, 11, 12, 14, 20, 22, 23, 24, 25, 26, 28, 29, 30, 31, 32"
     )]
     pub(crate) say: Option<Say>,
 }
@@ -134,6 +137,15 @@ pub(crate) enum Say {
     Elsewhere(u64),
     #[prost(string, tag = "31")]
     Refused(String),
+    #[prost(message, tag = "32")]
+    Contacts(ContactsForm),
+}
+
+/// The nodes that one is in contact with, itself among them.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct ContactsForm {
+    #[prost(fixed64, repeated, tag = "1")]
+    pub(crate) nodes: Vec<u64>,
 }
 
 /// What is known of a node that was started again.

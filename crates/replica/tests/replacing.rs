@@ -435,12 +435,8 @@ async fn replace_under_faults(seed: u64) {
     }
 }
 
-/// `HALLEY_TEST_SEEDS=FROM..TO` names other seeds.
 #[test]
 fn any_one_node_may_be_lost_after_replacements_under_faults() {
-    let seeds = std::env::var("HALLEY_TEST_SEEDS").unwrap_or_else(|_| "0..30".into());
-    let (from, to) = seeds.split_once("..").expect("FROM..TO");
-    let [from, to] = [from, to].map(|number| number.parse::<u64>().expect("a number"));
     let fails = |seed: &u64| {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime
@@ -450,5 +446,6 @@ fn any_one_node_may_be_lost_after_replacements_under_faults() {
             .expect("a runtime");
         std::panic::catch_unwind(|| runtime.block_on(replace_under_faults(*seed))).is_err()
     };
-    assert_eq!((from..to).filter(fails).collect::<Vec<_>>(), [0_u64; 0]);
+    let failed: Vec<_> = cluster::seeds(0..30).filter(fails).collect();
+    assert_eq!(failed, [0_u64; 0]);
 }

@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use halley_client::{Delivery, Since};
+use halley_client::{ClusterStatus, Delivery, Since};
 use serde_json::json;
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -52,6 +52,13 @@ async fn a_replica_that_is_not_reached_says_so_and_goes_on_once_it_is() {
     let door = Door::open(spare, behind).await;
     cluster.nodes.iter_mut().for_each(|node| node.start());
     cluster.ready().await;
+    // The others will not be able to bring it anything, so it must hand over what it leads.
+    let leads = |status: &ClusterStatus| {
+        let mut groups = status.groups.iter();
+        let leads = groups.any(|group| group.leader.as_deref() == Some("n3"));
+        leads.then_some(())
+    };
+    cluster.nodes[2].sees("that it leads", leads).await;
 
     let client = cluster.nodes[2].client();
     let channels = [of_shard(0), of_shard(1)];

@@ -151,7 +151,11 @@ impl Node {
             Ask::Barrier(()) if group == META => self.decisions_here().await,
             Ask::Barrier(()) => self.barrier_here(group).await,
             // Taking a leadership over begins with a vote for oneself.
-            Ask::Vote(_) | Ask::PreVote(_) | Ask::Transfer(_) | Ask::Votes(())
+            Ask::Vote(_)
+            | Ask::PreVote(_)
+            | Ask::Transfer(_)
+            | Ask::Votes(())
+            | Ask::Contacts(())
                 if !self.voting.load(Ordering::Acquire) =>
             {
                 Say::Refused("this node may not vote yet".into())
@@ -160,30 +164,32 @@ impl Node {
             Ask::Votes(()) => self
                 .takes_leaderships()
                 .map_or_else(Say::Refused, Say::Done),
-            ask => {
-                let Some(found) = self.group(group) else {
-                    return Say::Refused("no such group here yet".into());
-                };
-                // A candidate syncs its own vote, and its entries with it. A pre-vote may name an entry that is not on the disk yet.
-                if let Ask::Vote(form) = &ask
-                    && let (Some(node), Some(last)) = (NodeId::new(from), form.last)
-                {
-                    let mark = LogMark {
-                        term: last.term,
-                        index: last.index,
-                    };
-                    self.asker
-                        .memory()
-                        .logged(node, Process(process), group.0, mark);
-                }
-                match ask {
-                    Ask::Progress(()) => match found.progress() {
-                        Some(progress) => Say::Progress(progress),
-                        None => Say::Elsewhere(found.leader().map_or(0, NodeId::get)),
-                    },
-                    ask => found.answer(ask).await,
-                }
-            }
+            Ask::Contacts(()) => self.say_contacts(),
+            ask => self.answer_for(group, from, Process(process), ask).await,
+        }
+    }
+
+    /// Answers what a `process` of `from` asks one group.
+    async fn answer_for(&self, group: GroupId, from: u64, process: Process, ask: Ask) -> Say {
+        let Some(found) = self.group(group) else {
+            return Say::Refused("no such group here yet".into());
+        };
+        // A candidate syncs its own vote, and its entries with it. A pre-vote may name an entry that is not on the disk yet.
+        if let Ask::Vote(form) = &ask
+            && let (Some(node), Some(last)) = (NodeId::new(from), form.last)
+        {
+            let mark = LogMark {
+                term: last.term,
+                index: last.index,
+            };
+            self.asker.memory().logged(node, process, group.0, mark);
+        }
+        match ask {
+            Ask::Progress(()) => match found.progress() {
+                Some(progress) => Say::Progress(progress),
+                None => Say::Elsewhere(found.leader().map_or(0, NodeId::get)),
+            },
+            ask => found.answer(ask).await,
         }
     }
 
@@ -222,11 +228,22 @@ impl Node {
         }
     }
 
-    /// Whether this node takes leaderships over: not while it hands its own over, is being replaced, or its disk is full.
+    /// Whether this node takes leaderships over.
     ///
     /// # Errors
     /// Why it does not, for people.
     pub(super) fn takes_leaderships(&self) -> Result<(), String> {
+        if self.contacts.are_too_few() {
+            return Err("this node is in contact with too few others".into());
+        }
+        self.is_fit_to_lead()
+    }
+
+    /// The same, whomever it is in contact with: not while it hands its own over, is being replaced, or its disk is full.
+    ///
+    /// # Errors
+    /// Why it is not, for people.
+    pub(super) fn is_fit_to_lead(&self) -> Result<(), String> {
         if self.handing_over.load(Ordering::Acquire) {
             return Err("this node is going down".into());
         }

@@ -51,6 +51,7 @@ impl Node {
         if cluster.is_none_or(|cluster| cluster.get() != self.asker.cluster()) {
             return;
         }
+        self.contacts.note(node, self.env.clock.monotonic());
         if self.is_heard(node) != Some(true) {
             self.asker.set_address(node, &hello.address);
         }

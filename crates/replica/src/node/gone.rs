@@ -103,7 +103,7 @@ impl Node {
             if self.asker.peers().is_gone(&address).await {
                 let name = self.name_of(leader);
                 tracing::info!(name, "the process of a leader has ended");
-                let may = || self.takes_leaderships().is_ok();
+                let may = || self.is_fit_to_lead().is_ok();
                 let replacing = groups.iter().map(|group| group.replace(leader, may));
                 futures_util::future::join_all(replacing).await;
                 return;

@@ -39,16 +39,25 @@ pub(crate) struct Sight {
     pub(crate) leaderless_since: Option<Duration>,
     /// Since when the leader answers this node, and says nothing to it by itself: it does not reach this node.
     pub(crate) unreached_since: Option<Duration>,
+    /// That leader.
+    unreached_by: Option<NodeId>,
 }
 
 impl Sight {
     /// The same, as it is `now`.
-    fn now(self, now: Duration, alone: bool, leaderless: bool, unreached: bool) -> Self {
+    fn now(
+        self,
+        now: Duration,
+        alone: bool,
+        leaderless: bool,
+        unreached_by: Option<NodeId>,
+    ) -> Self {
         let since = |is_so: bool, before: Option<Duration>| is_so.then(|| before.unwrap_or(now));
         Self {
             alone_since: since(alone, self.alone_since),
             leaderless_since: since(leaderless, self.leaderless_since),
-            unreached_since: since(unreached, self.unreached_since),
+            unreached_since: since(unreached_by.is_some(), self.unreached_since),
+            unreached_by,
         }
     }
 }
@@ -115,7 +124,7 @@ impl Node {
             // Nobody has had the time to answer before.
             let judges = now >= began + limits::HEARD_WITHIN;
             let groups = self.groups();
-            let unreached = groups.iter().map(|group| self.is_unreached(group, &there));
+            let unreached = groups.iter().map(|group| self.silent_leader(group, &there));
             let unreached = join_all(unreached).await;
             for (group, unreached) in groups.iter().zip(unreached) {
                 self.look_at_group(group, &there, unreached, judges.then_some(now));
@@ -126,26 +135,27 @@ impl Node {
         }
     }
 
-    /// Whether the leader of `group` answers this node as such, and says nothing to it by itself.
-    async fn is_unreached(&self, group: &Group, there: &BTreeSet<NodeId>) -> bool {
-        let others = group.leader().filter(|leader| *leader != self.me());
-        let Some(leader) = others.filter(|leader| there.contains(leader)) else {
-            return false;
-        };
-        if group.silence_of_leaders() <= group.patience() {
-            return false;
+    /// Who answers this node as the leader of `group`, and says nothing to it by itself.
+    async fn silent_leader(&self, group: &Group, there: &BTreeSet<NodeId>) -> Option<NodeId> {
+        let is_followed = group.leads() && !self.reach.is_alone(group.id());
+        if is_followed || group.silence_of_leaders() <= group.patience() {
+            return None;
         }
-        // It may be one that led before it was started again.
-        let ask = Ask::Progress(());
-        let asked = self.asker.ask(leader, group.id().0, ask, limits::ASK_MIN);
-        matches!(asked.await, Ok(Say::Progress(_)))
+        // All are asked: a node that is not reached does not hear that another one leads.
+        let others = there.iter().filter(|node| **node != self.me());
+        let asked = others.map(async |node| {
+            let ask = Ask::Progress(());
+            let asked = self.asker.ask(*node, group.id().0, ask, limits::ASK_MIN);
+            matches!(asked.await, Ok(Say::Progress(_))).then_some(*node)
+        });
+        join_all(asked).await.into_iter().flatten().next()
     }
 
     fn look_at_group(
         &self,
         group: &Group,
         there: &BTreeSet<NodeId>,
-        unreached: bool,
+        unreached: Option<NodeId>,
         now: Option<Duration>,
     ) {
         let voters = group.told_voters();
@@ -245,7 +255,8 @@ impl Node {
             return None;
         }
         let led = |group: &Arc<Group>| {
-            let leader = group.leader().map(|leader| self.name_of(leader));
+            let leader = self.reach.sight(group.id()).unreached_by;
+            let leader = leader.map(|leader| self.name_of(leader));
             format!("{} of {}", leader.unwrap_or_default(), group.name())
         };
         let leaders: Vec<_> = groups.iter().map(led).collect();

@@ -5,6 +5,7 @@
 pub(crate) mod net;
 
 use std::{
+    ops::Range,
     path::PathBuf,
     sync::{
         Arc, Mutex,
@@ -40,6 +41,15 @@ impl Rng for Seeded {
             chunk.copy_from_slice(&(z ^ (z >> 31)).to_le_bytes()[..chunk.len()]);
         }
     }
+}
+
+/// The `usual` seeds, unless `HALLEY_TEST_SEEDS=FROM..TO` names others.
+pub(crate) fn seeds(usual: Range<u64>) -> Range<u64> {
+    let Ok(seeds) = std::env::var("HALLEY_TEST_SEEDS") else {
+        return usual;
+    };
+    let (from, to) = seeds.split_once("..").expect("FROM..TO");
+    from.parse().expect("a number")..to.parse().expect("a number")
 }
 
 pub(crate) fn env(seed: u64) -> Env {

@@ -25,6 +25,8 @@ struct State {
     plugged: BTreeMap<String, Arc<dyn Answering>>,
     /// From, to.
     cut: BTreeSet<(String, String)>,
+    /// Whose connections are refused, and where.
+    refused: BTreeSet<(String, String)>,
     delay: Duration,
     /// To whom large messages take longer.
     slow: BTreeMap<String, Duration>,
@@ -65,6 +67,12 @@ impl Net {
         self.changed.notify_waiters();
     }
 
+    /// Connections that `from` opens to `to` break and are refused, as by a firewall. Those that `to` opens work.
+    pub(crate) fn refuse(&self, from: &str, to: &str) {
+        self.state().refused.insert((from.into(), to.into()));
+        self.changed.notify_waiters();
+    }
+
     /// Each large message on a stream to `to` takes so long from now on, one after the other.
     pub(crate) fn slow_down(&self, to: &str, each: Duration) {
         self.state().slow.insert(to.into(), each);
@@ -74,6 +82,7 @@ impl Net {
     pub(crate) fn heal(&self) {
         let mut state = self.state();
         state.cut.clear();
+        state.refused.clear();
         state.slow.clear();
         self.healed.notify_waiters();
     }
@@ -112,11 +121,15 @@ impl Net {
         !self.state().cut.contains(&(from.into(), to.into()))
     }
 
+    fn connects(&self, from: &str, to: &str) -> bool {
+        self.passes(from, to) && !self.state().refused.contains(&(from.into(), to.into()))
+    }
+
     /// The two ends of a message's way, after its delay; `None` when it does not arrive.
     async fn reach(&self, from: &str, to: &str) -> Option<Arc<dyn Answering>> {
         let delay = self.state().delay;
         tokio::time::sleep(delay).await;
-        let passes = self.passes(from, to);
+        let passes = self.connects(from, to);
         self.state().plugged.get(to).cloned().filter(|_| passes)
     }
 
@@ -126,7 +139,7 @@ impl Net {
             let mut changed = std::pin::pin!(self.changed.notified());
             changed.as_mut().enable();
             let there = self.state().plugged.contains_key(b);
-            if !there || !self.passes(a, b) || !self.passes(b, a) {
+            if !there || !self.connects(a, b) || !self.passes(b, a) {
                 return;
             }
             changed.await;

@@ -1,0 +1,208 @@
+//! Replicas that all run, of which some do not reach some others: firewalls, names that lead elsewhere, broken links.
+
+mod cluster;
+
+use std::time::Duration;
+
+use cluster::{Cluster, Seeded};
+use halley_env::Rng as _;
+use halley_replica::Replica;
+use halley_shard::ChannelName;
+use tokio::time::sleep;
+
+/// By then, leaders have moved and are spread again.
+const SETTLED: Duration = Duration::from_secs(30);
+
+/// Who calls whom.
+type Way = (usize, usize);
+
+fn ways(count: usize) -> impl Iterator<Item = Way> {
+    let all = (0..count).flat_map(move |from| (0..count).map(move |to| (from, to)));
+    all.filter(|(from, to)| from != to)
+}
+
+/// So many replicas, each of which leads one group.
+async fn spread(count: usize, seed: u64) -> Cluster {
+    let mut cluster = Cluster::new(count, seed);
+    cluster.shards = u16::try_from(count - 1).expect("few");
+    cluster.start_all().await;
+    cluster.served(0).await;
+    all_lead(&cluster).await;
+    cluster
+}
+
+async fn all_lead(cluster: &Cluster) {
+    for _ in 0..60 {
+        let leaders = leaders(cluster, 0).await;
+        let leads = |name: &String| leaders.iter().any(|(leader, _)| leader == name);
+        if cluster.places.iter().all(|place| leads(&place.name)) {
+            return;
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+    panic!("not spread: {:?}", leaders(cluster, 0).await);
+}
+
+fn replica(cluster: &Cluster, node: usize) -> &Replica {
+    cluster.places[node].replica.as_ref().expect("it runs")
+}
+
+/// Who leads each group, and its term, as `node` has heard.
+async fn leaders(cluster: &Cluster, node: usize) -> Vec<(String, u64)> {
+    let admin = replica(cluster, node).admin();
+    let status = admin.status(Duration::from_secs(5)).await;
+    let groups = status.expect("it has a cluster").groups.into_iter();
+    groups
+        .map(|group| (group.leader.unwrap_or_default(), group.term))
+        .collect()
+}
+
+fn refuse(cluster: &Cluster, refused: &[Way]) {
+    for (from, to) in refused {
+        let net = &cluster.net;
+        net.refuse(&cluster.address(*from), &cluster.address(*to));
+    }
+}
+
+/// Whether `node` is ready, and takes a publish for each shard.
+async fn serves(cluster: &Cluster, node: usize) -> bool {
+    let checks = replica(cluster, node).checks();
+    checks.iter().all(|check| check.ok) && stores(cluster, node).await
+}
+
+async fn stores(cluster: &Cluster, node: usize) -> bool {
+    let shards = u64::from(cluster.shards);
+    for shard in 0..shards {
+        let hash = |name: &String| ChannelName::parse(name).expect("a name").hash64();
+        let mut names = (0..1_000).map(|number| format!("/c{number}"));
+        let channel = names.find(|name| hash(name) % shards == shard);
+        let channel = channel.expect("each shard has one");
+        if cluster.publish_to(node, &channel, 10).await.is_err() {
+            return false;
+        }
+    }
+    true
+}
+
+/// What is wrong while these ways are refused. Whoever is in contact with all the best connected replicas must serve.
+async fn faults(count: usize, seed: u64, refused: &[Way]) -> Vec<String> {
+    let in_contact = |a: usize, b: usize| !refused.contains(&(a, b)) && !refused.contains(&(b, a));
+    let contacts = |node: usize| (0..count).filter(|other| in_contact(node, *other)).count();
+    let most = (0..count).map(contacts).max().expect("there are nodes");
+    if 2 * most <= count {
+        return Vec::new();
+    }
+    let best: Vec<_> = (0..count).filter(|node| contacts(*node) == most).collect();
+    let mut cluster = spread(count, seed).await;
+    refuse(&cluster, refused);
+    sleep(SETTLED).await;
+    let mut faults = Vec::new();
+    let before = leaders(&cluster, best[0]).await;
+    for node in (0..count).filter(|node| best.iter().all(|best| in_contact(*node, *best))) {
+        if !serves(&cluster, node).await {
+            faults.push(format!("{seed}: {node} does not serve without {refused:?}"));
+        }
+    }
+    sleep(SETTLED / 2).await;
+    if leaders(&cluster, best[0]).await != before {
+        faults.push(format!("{seed}: leaders keep moving without {refused:?}"));
+    }
+    cluster.net.heal();
+    all_lead(&cluster).await;
+    cluster.assert_nobody_ended();
+    for node in 0..count {
+        cluster.cut_power(node).await;
+    }
+    faults
+}
+
+#[tokio::test(start_paused = true)]
+async fn replicas_in_contact_serve_whichever_connections_are_refused() {
+    let mut all = Vec::new();
+    for chosen in 0..64 {
+        let refused = ways(3).zip(0..).filter(|(_, bit)| chosen >> bit & 1 == 1);
+        let refused: Vec<_> = refused.map(|(way, _)| way).collect();
+        all.extend(faults(3, chosen, &refused).await);
+    }
+    assert!(all.is_empty(), "{all:#?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn so_do_those_of_five() {
+    let mut all = Vec::new();
+    for seed in cluster::seeds(0..10) {
+        let rng = Seeded::new(seed);
+        let is_refused = |_: &Way| {
+            let mut byte = [0];
+            rng.fill(&mut byte);
+            byte[0] < 56
+        };
+        let refused: Vec<_> = ways(5).filter(is_refused).collect();
+        all.extend(faults(5, seed, &refused).await);
+    }
+    assert!(all.is_empty(), "{all:#?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_serve_within_ten_seconds_of_a_link_between_two_breaking() {
+    for (a, b) in ways(3) {
+        let cluster = spread(3, 70).await;
+        cluster.net.cut(&cluster.address(a), &cluster.address(b));
+        sleep(Duration::from_secs(9)).await;
+        for node in 0..3 {
+            let served = tokio::time::timeout(Duration::from_millis(300), serves(&cluster, node));
+            assert_eq!(served.await, Ok(true), "{node} without {a} to {b}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_is_not_reached_stays_unready_under_leaders_it_never_heard_of() {
+    let mut cluster = Cluster::three(71).await;
+    sleep(SETTLED).await;
+    // The last one to run leads everything for a moment.
+    for other in [1, 2] {
+        replica(&cluster, other).hand_over(SETTLED).await;
+    }
+    refuse(&cluster, &[(1, 0), (2, 0)]);
+    for other in [1, 2] {
+        cluster.stop(other).await;
+    }
+    for other in [1, 2] {
+        cluster.start(other).await;
+    }
+    sleep(SETTLED).await;
+    assert!(serves(&cluster, 1).await && serves(&cluster, 2).await);
+    let checks = replica(&cluster, 0).checks();
+    assert!(!checks[0].ok, "{checks:?}");
+    assert!(checks[0].detail.contains("do not reach it"), "{checks:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_is_not_reached_stays_where_nobody_else_has_a_majority() {
+    let mut cluster = spread(3, 72).await;
+    cluster.stop(2).await;
+    sleep(SETTLED).await;
+    let own = async || {
+        let mut leaders = leaders(&cluster, 0).await;
+        leaders.retain(|(leader, _)| leader == "n1");
+        leaders
+    };
+    let before = own().await;
+    refuse(&cluster, &[(1, 0)]);
+    sleep(SETTLED).await;
+    let after = own().await;
+    assert!(!before.is_empty());
+    assert!(before.iter().all(|led| after.contains(led)), "{after:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_ends_moves_no_leadership_but_its_own() {
+    let mut cluster = spread(3, 73).await;
+    let before = leaders(&cluster, 0).await;
+    cluster.cut_power(2).await;
+    sleep(SETTLED).await;
+    for (before, after) in before.iter().zip(leaders(&cluster, 0).await) {
+        assert_eq!(*before == after, before.0 != "n3", "{before:?} {after:?}");
+    }
+}
