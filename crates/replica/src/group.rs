@@ -406,11 +406,14 @@ impl Group {
     /// Asks Raft to hand the leadership to `to`; nothing happens where this node does not lead.
     ///
     /// # Errors
-    /// What Raft says; or `to` lacks much: until it had that, nobody would take a proposal.
+    /// What Raft says; or `to` lacks much or takes no entries: until it had all, nobody would take a proposal.
     pub(crate) async fn transfer(&self, to: NodeId) -> Result<(), String> {
         let lacks = self.lacks(to).unwrap_or_default();
         if lacks > limits::HANDED_OVER_LACKS_MAX {
             return Err(format!("{to} has yet to get {lacks} entries"));
+        }
+        if self.deaf().contains(&to) {
+            return Err(format!("{to} takes no entries"));
         }
         let raft = self.raft.clone();
         self.within(async move { raft.trigger().transfer_leader(to.get()).await })

@@ -82,7 +82,7 @@ pub(crate) const START_SAID_EVERY: Duration = Duration::from_secs(60);
 pub(crate) const SPREAD_EVERY: Duration = Duration::from_secs(5);
 /// After so many looks, one each [`FIND_EVERY`], a node with too few contacts leaves leading to others. Nodes do not all notice
 /// in the same second that one has ended or is back.
-pub(crate) const FEW_CONTACTS_LOOKS: u32 = 4;
+pub(crate) const FEW_CONTACTS_LOOKS: u64 = 4;
 /// Whoever has answered within this is there.
 pub(crate) const HEARD_WITHIN: Duration = FIND_EVERY.saturating_mul(3);
 /// How long nobody who could store anything has been reached before those who wait are told.

@@ -84,7 +84,8 @@ async fn stores(cluster: &Cluster, node: usize) -> bool {
     true
 }
 
-/// What is wrong while these ways are refused. Whoever is in contact with all the best connected replicas must serve.
+/// What is wrong while these ways are refused. Leaders must come to rest. Whoever reaches a majority and is in contact with all
+/// the best connected replicas must serve, unless there may be a leader that reaches none of these: only among five.
 async fn faults(count: usize, seed: u64, refused: &[Way]) -> Vec<String> {
     let in_contact = |a: usize, b: usize| !refused.contains(&(a, b)) && !refused.contains(&(b, a));
     let contacts = |node: usize| (0..count).filter(|other| in_contact(node, *other)).count();
@@ -93,12 +94,21 @@ async fn faults(count: usize, seed: u64, refused: &[Way]) -> Vec<String> {
         return Vec::new();
     }
     let best: Vec<_> = (0..count).filter(|node| contacts(*node) == most).collect();
+    let reaches = |from: usize, to: &usize| !refused.contains(&(from, *to));
+    let reaches_most =
+        |node: &usize| 2 * (0..count).filter(|to| reaches(*node, to)).count() > count;
+    let mut serving: Vec<_> = (0..count).filter(reaches_most).collect();
+    let finds_best = |node: &usize| best.iter().any(|best| reaches(*node, best));
+    let all_find_best = serving.iter().all(finds_best);
+    serving.retain(|node| all_find_best && best.iter().all(|best| in_contact(*node, *best)));
+    assert!(count > 3 || serving.len() == most);
+
     let mut cluster = spread(count, seed).await;
     refuse(&cluster, refused);
     sleep(SETTLED).await;
     let mut faults = Vec::new();
     let before = leaders(&cluster, best[0]).await;
-    for node in (0..count).filter(|node| best.iter().all(|best| in_contact(*node, *best))) {
+    for node in serving {
         if !serves(&cluster, node).await {
             faults.push(format!("{seed}: {node} does not serve without {refused:?}"));
         }
@@ -160,7 +170,6 @@ async fn all_serve_within_ten_seconds_of_a_link_between_two_breaking() {
 async fn a_replica_that_is_not_reached_stays_unready_under_leaders_it_never_heard_of() {
     let mut cluster = Cluster::three(71).await;
     sleep(SETTLED).await;
-    // The last one to run leads everything for a moment.
     for other in [1, 2] {
         replica(&cluster, other).hand_over(SETTLED).await;
     }
@@ -204,5 +213,19 @@ async fn a_replica_that_ends_moves_no_leadership_but_its_own() {
     sleep(SETTLED).await;
     for (before, after) in before.iter().zip(leaders(&cluster, 0).await) {
         assert_eq!(*before == after, before.0 != "n3", "{before:?} {after:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn leaderships_are_spread_among_those_in_contact_with_all() {
+    for seed in 74..77 {
+        let cluster = spread(5, seed).await;
+        refuse(&cluster, &[(0, 1)]);
+        sleep(SETTLED).await;
+        let leaders = leaders(&cluster, 2).await;
+        let led = |name| leaders.iter().filter(|(leader, _)| leader == name).count();
+        let mut counts = ["n3", "n4", "n5"].map(led);
+        counts.sort_unstable();
+        assert_eq!(counts, [1, 2, 2], "{leaders:?}");
     }
 }

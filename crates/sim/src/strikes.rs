@@ -48,7 +48,9 @@ pub(crate) async fn part(
         .iter()
         .map(|(from, to)| format!("n{}>n{}", from + 1, to + 1))
         .collect();
-    let stopped = cut(broker, &ways, rng.millis(100, 6_000)).await;
+    // At times long enough for leaderships to move to whoever is in contact with most.
+    let longest = if rng.chance(25) { 16_000 } else { 6_000 };
+    let stopped = cut(broker, &ways, rng.millis(100, longest)).await;
     let proof = (stopped > 0).then(|| format!("messages were stopped {stopped} times"));
     broker.struck_by(name, told.join(" "), proof);
 }

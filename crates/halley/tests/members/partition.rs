@@ -1,18 +1,20 @@
 //! A leader that stands still or is cut off from the others, in both directions and in one: the majority goes on, the node
-//! alone never acknowledges anything, and once it is back it has exactly what the others have.
+//! alone never acknowledges anything, and once it is back it has exactly what the others have. Where only two
+//! are cut off from each other, the third leads, and all go on.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use halley_chaos::{
     Clients,
     world::{Node, Place, Rule, World},
 };
-use halley_client::Publish;
+use halley_client::{ClusterStatus, Publish};
 use halley_shard::ChannelName;
 
 use crate::{
     cluster::payload,
     rounds,
+    support::{PATIENCE, until},
     world::{self, client_of, sees_of},
 };
 
@@ -74,6 +76,55 @@ async fn cut_off(world: World) {
         clients.more(50).await;
         world::ready(&world).await;
     }
+    clients.judge().await;
+}
+
+#[test]
+fn all_go_on_while_two_are_cut_off_from_each_other() {
+    let name = "partition::all_go_on_while_two_are_cut_off_from_each_other";
+    world::test(name, 0, &[], joined_by_the_third);
+}
+
+async fn joined_by_the_third(world: World) {
+    world::start(&world).await;
+    let clients = world::clients(&world);
+    let nodes = world.replicas();
+    let spread = |status: &ClusterStatus| {
+        let leaders = status.groups.iter().flat_map(|group| &group.leader);
+        (leaders.collect::<BTreeSet<_>>().len() == 3).then_some(())
+    };
+    sees_of(&nodes[0], "that each leads a group", spread).await;
+    let lost = Rule {
+        cut: true,
+        ..Rule::default()
+    };
+    let (a, b) = (nodes[0].place(), nodes[1].place());
+    let _imposed = world.switch().impose(&[(a, b), (b, a)], lost);
+    let third_leads = |status: &ClusterStatus| {
+        let mut leaders = status.groups.iter().map(|group| group.leader.as_deref());
+        leaders.all(|it| it == Some(nodes[2].name())).then_some(())
+    };
+    sees_of(&nodes[2], "that it leads all groups", third_leads).await;
+    for (node, shard) in nodes.iter().flat_map(|node| [(node, 0), (node, 1)]) {
+        let event = || Publish::json(of_shard(shard), payload(node.name(), shard).to_string());
+        until("a publish", async || {
+            client_of(node).publish(event()).await.ok()
+        })
+        .await;
+    }
+    for node in nodes {
+        node.until_ready(PATIENCE).await.expect("it is ready");
+    }
+    let says_why = |status: &ClusterStatus| {
+        let why = "connections between this node and n2 fail";
+        status
+            .notices
+            .iter()
+            .any(|it| it.contains(why))
+            .then_some(())
+    };
+    sees_of(&nodes[0], "why it leads nothing", says_why).await;
+    // The cut lasts.
     clients.judge().await;
 }
 

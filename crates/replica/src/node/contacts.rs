@@ -8,7 +8,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -27,8 +30,7 @@ use crate::{
 pub(super) struct Contacts {
     /// When each node of the cluster has greeted this one last, on the monotonic clock.
     greeted: Mutex<BTreeMap<NodeId, Duration>>,
-    /// How many looks in a row have found that it has too few.
-    too_few: Mutex<u32>,
+    are_too_few: AtomicBool,
 }
 
 impl Contacts {
@@ -41,13 +43,18 @@ impl Contacts {
 
     /// Whether this node has had too few for long enough to leave leaderships to others.
     pub(super) fn are_too_few(&self) -> bool {
-        *held(&self.too_few) >= limits::FEW_CONTACTS_LOOKS
+        self.are_too_few.load(Ordering::Acquire)
     }
+}
 
-    fn note_look(&self, too_few: bool) {
-        let mut looks = held(&self.too_few);
-        *looks = if too_few { looks.saturating_add(1) } else { 0 };
-    }
+/// What the other voters say of their contacts.
+#[derive(Clone, Copy, Debug)]
+enum Comparison {
+    /// This one has most, more than the node that asked, and could lead.
+    Better(NodeId),
+    NobodyBetter,
+    /// Nobody of those that answered is better, but not all did.
+    Unknown,
 }
 
 impl Node {
@@ -67,71 +74,98 @@ impl Node {
         if let Err(why) = self.is_fit_to_lead() {
             return Say::Refused(why);
         }
+        if self.shards().is_empty() {
+            return Say::Refused("its shards are not open yet".into());
+        }
         let nodes = self.contacts().into_iter().map(NodeId::get).collect();
         Say::Contacts(ContactsForm { nodes })
     }
 
     /// Hands over what this node leads while another one is in contact with more, for as long as it is polled.
     pub(super) async fn watch_contacts(self: Arc<Self>) {
+        // Looks in a row that found a better one, and that found no majority in contact.
+        let (mut worse, mut alone) = (0_u64, 0_u64);
         loop {
             self.env.clock.next(limits::FIND_EVERY).await;
             let Some(meta) = self.meta() else { continue };
             let voters = meta.machine.with(Meta::voters);
             let own = self.contacts();
-            let better = self.better_connected(&voters, &own).await;
-            let is_alone = 2 * own.intersection(&voters).count() <= voters.len();
-            self.contacts.note_look(better.is_some() || is_alone);
-            let Some(better) = better.filter(|_| self.contacts.are_too_few()) else {
-                self.notice("contacts", "");
-                continue;
+            let compared = self.compare_contacts(&voters, &own).await;
+            worse = match compared {
+                Comparison::Better(_) => worse + 1,
+                Comparison::NobodyBetter => 0,
+                Comparison::Unknown => worse,
             };
-            let missed = voters.difference(&own).map(|node| self.name_of(*node));
-            let missed = missed.collect::<Vec<_>>().join(", ");
-            let why = format!(
-                "connections between this node and {missed} fail, in one direction or both: it leaves leading to others"
-            );
-            self.notice("contacts", why);
-            for group in self.groups().iter().filter(|group| group.leads()) {
-                let _again = group.transfer(better).await;
+            let has_majority = 2 * own.intersection(&voters).count() > voters.len();
+            alone = if has_majority { 0 } else { alone + 1 };
+            let too_few = worse.max(alone) >= limits::FEW_CONTACTS_LOOKS;
+            self.contacts.are_too_few.store(too_few, Ordering::Release);
+            if worse < limits::FEW_CONTACTS_LOOKS {
+                self.notice("contacts", "");
+            } else if let Comparison::Better(better) = compared {
+                self.leave_leading_to(better, &(&voters - &own)).await;
             }
         }
     }
 
-    /// Who is in contact with most of `voters`, if those are more than of this node's `own` contacts, and it could lead.
-    async fn better_connected(
+    /// Says that this node has no contact with the `missed`, and hands its groups to `better`.
+    async fn leave_leading_to(&self, better: NodeId, missed: &BTreeSet<NodeId>) {
+        let mut missed: Vec<_> = missed.iter().map(|node| self.name_of(*node)).collect();
+        missed.sort_unstable();
+        let missed = missed.join(", ");
+        let why = format!(
+            "connections between this node and {missed} fail, in one direction or both: it leaves leading to others"
+        );
+        self.notice("contacts", why);
+        for group in self.groups().iter().filter(|group| group.leads()) {
+            let _again = self.soon(group.transfer(better)).await;
+        }
+    }
+
+    /// Whether somebody is in contact with more of `voters` than this node's `own` contacts are.
+    async fn compare_contacts(
         &self,
         voters: &BTreeSet<NodeId>,
         own: &BTreeSet<NodeId>,
-    ) -> Option<NodeId> {
+    ) -> Comparison {
         if voters.is_subset(own) {
-            return None;
+            return Comparison::NobodyBetter;
         }
         let mut others = self.answering_nodes();
         others.retain(|node| *node != self.me() && voters.contains(node));
-        let asked = others.iter().map(async |node| {
-            let contacts = self.contacts_of(*node).await?;
+        let asked = others.iter().map(|node| {
+            let ask = Ask::Contacts(());
+            self.asker
+                .answer_or_refusal(*node, META.0, ask, limits::ASK_MAX)
+        });
+        let answers = join_all(asked).await;
+        let counts = others.iter().zip(&answers).filter_map(|(node, answer)| {
+            let Ok(Say::Contacts(form)) = answer else {
+                return None;
+            };
+            let contacts: BTreeSet<_> =
+                form.nodes.iter().copied().filter_map(NodeId::new).collect();
             let count = contacts.intersection(voters).count();
             self.could_lead(*node, &contacts).then_some((count, *node))
         });
-        let (count, best) = join_all(asked).await.into_iter().flatten().max()?;
-        (count > own.intersection(voters).count()).then_some(best)
-    }
-
-    /// `None` where `node` does not answer, may not lead, or is of an earlier release.
-    async fn contacts_of(&self, node: NodeId) -> Option<BTreeSet<NodeId>> {
-        let ask = Ask::Contacts(());
-        match self.asker.ask(node, META.0, ask, limits::ASK_MIN).await {
-            Ok(Say::Contacts(form)) => form.nodes.into_iter().map(NodeId::new).collect(),
-            _ => None,
+        match counts.max() {
+            Some((count, best)) if count > own.intersection(voters).count() => {
+                Comparison::Better(best)
+            }
+            _ if answers.iter().all(Result::is_ok) => Comparison::NobodyBetter,
+            _ => Comparison::Unknown,
         }
     }
 
-    /// Whether `node` votes in every group, and its `contacts` are a majority of each.
+    /// Whether `node` votes in every group, and its `contacts` are a majority of each. Who answers this node but takes no entries
+    /// from it would take none from `node` either: its disk is old or full.
     fn could_lead(&self, node: NodeId, contacts: &BTreeSet<NodeId>) -> bool {
+        let there = self.answering_nodes();
         self.groups().iter().all(|group| {
-            let voters = group.told_voters();
+            let (voters, mut deaf) = (group.told_voters(), group.deaf());
+            deaf.retain(|node| there.contains(node));
             voters.iter().any(|voter| voter == node)
-                && voters.has_majority(|voter| contacts.contains(voter))
+                && voters.has_majority(|voter| contacts.contains(voter) && !deaf.contains(voter))
         })
     }
 }

@@ -250,21 +250,20 @@ impl Node {
                         && known.index + limits::KEEP_ENTRIES >= progress.newest
                 })
         };
-        let most = voters.iter().copied().max_by_key(|node| led(*node));
-        let least = voters
-            .iter()
-            .copied()
-            .filter(alive)
-            .min_by_key(|node| led(*node));
-        let (Some(most), Some(least)) = (most, least) else {
+        let Some(most) = voters.iter().copied().max_by_key(|node| led(*node)) else {
             return;
         };
-        if led(most) < led(least) + 2 {
-            return;
+        let mut fewer: Vec<_> = voters.iter().copied().filter(alive).collect();
+        fewer.retain(|node| led(most) >= led(*node) + 2);
+        fewer.sort_by_cached_key(|node| led(*node));
+        let mut least = None;
+        for node in fewer {
+            if self.may_lead(node).await {
+                least = Some(node);
+                break;
+            }
         }
-        if !self.may_lead(least).await {
-            return;
-        }
+        let Some(least) = least else { return };
         let moved = self
             .shards()
             .iter()

@@ -321,14 +321,14 @@ mod tests {
     #[test]
     fn what_goes_on_keeps_its_beginning() {
         let at = |seconds| Duration::from_secs(seconds);
-        let sight = Sight::default().now(at(1), false, true, false);
+        let sight = Sight::default().now(at(1), false, true, None);
         assert_eq!(sight.leaderless_since, Some(at(1)));
-        let sight = sight.now(at(2), true, true, false);
+        let sight = sight.now(at(2), true, true, None);
         assert_eq!(
             (sight.alone_since, sight.leaderless_since),
             (Some(at(2)), Some(at(1)))
         );
-        assert_eq!(sight.now(at(3), false, false, false), Sight::default());
+        assert_eq!(sight.now(at(3), false, false, None), Sight::default());
     }
 
     #[tokio::test(start_paused = true)]
@@ -339,7 +339,7 @@ mod tests {
         let set = |alone| {
             let sight = reach
                 .sight(group)
-                .now(clock.monotonic(), alone, alone, false);
+                .now(clock.monotonic(), alone, alone, None);
             reach.groups().insert(group, sight);
             reach.changed.notify_waiters();
         };
