@@ -317,6 +317,12 @@ impl Cluster {
         let mut cluster = Self::planned(count, more);
         cluster.nodes.iter_mut().for_each(Replica::start);
         cluster.ready().await;
+        // A founder is replaced by itself only once the cluster has stored its address.
+        let announced = |status: &ClusterStatus| {
+            let mut members = status.members.iter();
+            members.all(|member| member.incarnation > 0).then_some(())
+        };
+        cluster.nodes[0].sees("every start", announced).await;
         cluster
     }
 

@@ -50,6 +50,5 @@ async fn a_directory_that_cannot_be_used_is_named() {
     node.start();
     let status = until("the end of the node", async || node.ended()).await;
     assert!(!status.success(), "{status}");
-    node.kill();
-    assert!(node.said().contains(&data), "{}", node.said());
+    node.says(&data).await;
 }

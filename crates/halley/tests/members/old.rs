@@ -104,7 +104,16 @@ async fn an_old_copy_of_a_disk_makes_no_majority_for_a_former_leader() {
         node.start();
     }
     cluster.ready().await;
-    let leader = cluster.nodes[0].sees("a leader", |status| status.groups.get(1)?.leader.clone());
+    // A node that leads `meta` too would soon give the shard away.
+    let leader = cluster.nodes[0].sees("a leader that stays", |status| {
+        let of_meta = status.groups.first()?.leader.as_ref()?;
+        status
+            .groups
+            .get(1)?
+            .leader
+            .clone()
+            .filter(|it| it != of_meta)
+    });
     let leader = leader.await;
     cluster.nodes.sort_by_key(|node| node.name != leader);
     let [former, second, third] = three(&mut cluster);

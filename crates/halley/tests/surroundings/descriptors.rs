@@ -41,11 +41,12 @@ async fn the_soft_limit_is_raised_to_the_hard_one() {
     .await;
     let limits = limits(&node);
     assert_eq!(limits[0], limits[1]);
-    let said = node.process.said();
-    assert!(
-        said.contains(&format!("descriptors={}", limits[1])),
-        "{said}"
-    );
+    says(&node, &format!("descriptors={}", limits[1])).await;
+}
+
+async fn says(node: &Node, text: &str) {
+    let said = async || node.process.said().contains(text).then_some(());
+    until(&format!("`{text}` in its log"), said).await;
 }
 
 async fn silent(at: SocketAddr, count: usize) -> Vec<TcpStream> {
@@ -59,9 +60,8 @@ async fn silent(at: SocketAddr, count: usize) -> Vec<TcpStream> {
 #[tokio::test]
 async fn a_crowd_takes_no_descriptor_from_the_log_or_from_probes() {
     let mut node = replica("ulimit -n 256; exec \"$0\" \"$@\"", &[]).await;
-    let said = node.process.said();
     for number in ["16384", &SERVED.to_string(), "256"] {
-        assert!(said.contains(number), "`{number}` is missing in: {said}");
+        says(&node, number).await;
     }
     let (http, grpc, ops) = (node.at.http, node.at.grpc, node.at.ops);
     let mut readers = Vec::new();
