@@ -27,7 +27,7 @@ use super::{
     cgroup::Cgroup,
     enter::INSIDE,
     net::{Place, handle},
-    shim::Shim,
+    shim::{DiskMode, Shim},
 };
 
 pub(crate) use exit::Excused;
@@ -325,6 +325,14 @@ impl Node {
     /// SIGSTOP; nothing happens if it does not run.
     pub fn pause(&self) {
         drop(self.signal(Signal::STOP));
+    }
+
+    /// Has each sync that it begins from now on take so many milliseconds more.
+    ///
+    /// # Errors
+    /// What the file system says.
+    pub fn delay_syncs(&self, ms: u32) -> Result<()> {
+        self.shim().disk(DiskMode::DelayMs(ms))
     }
 
     /// SIGCONT; nothing happens if it does not run.

@@ -182,6 +182,8 @@ pub(crate) const TABLE: &[(&str, &[Metric])] = &[
             "Files that may still be created, where the file system counts them"
         "halley_replica_disk_full" Gauge ""
             "1 while the disk is too full to take publishes"
+        "halley_replica_disk_hangs" Gauge ""
+            "1 while a write of the log has not ended for 5 s"
         "halley_replica_disks_set_aside_total" Counter ""
             "Starts that found a damaged disk, put it aside and began as a new node"
         "halley_replica_old_disk_total" Counter ""
@@ -245,6 +247,7 @@ Alerts, for every node:
 | `halley_raft_has_leader == 0` for a minute | nothing is stored in that group; `halley cluster status` says who is missing |
 | `halley_members_heard < halley_members` for five minutes | one more loss may take the majority |
 | `halley_replica_disk_full == 1`, or little of `halley_disk_free_bytes` and `halley_disk_free_inodes` | the node takes no publishes, or soon will not |
+| `halley_replica_disk_hangs == 1` | the node stores nothing, and [may end](disks.md#hung) |
 | median of `halley_wal_fsync_duration_seconds` above 0.1 s | the disk is slow, and every publish with it |
 | `halley_cursor_ahead_total` rises | a client sent a cursor beyond the newest event: history was lost, or the cursor was forged |
 | `halley_certificate_end_time_seconds - time()` below a week | clients, or other nodes, will refuse this one then: [replace the files](cluster.md#certificates) |

@@ -78,6 +78,15 @@ pub(crate) const HANDED_OVER_LACKS_MAX: u64 = 256;
 pub(crate) const LEARNER_SILENT_MAX: Duration = Duration::from_secs(600);
 /// How often a learner, or whoever hears of no leader, asks whether it still is a member.
 pub(crate) const START_SAID_EVERY: Duration = Duration::from_secs(60);
+/// How often the log's writes are looked at: the next three limits count these looks.
+pub(crate) const WRITES_LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
+/// A node that waits so long for one write takes no leaderships. Less than the next limit: where all disks stop at once, none
+/// counts on the others.
+pub(crate) const DISK_LATE_SECONDS: u64 = 3;
+/// After so long its disk is said to hang.
+pub(crate) const DISK_HANGS_SECONDS: u64 = 5;
+/// Once the others have gone on without it for so long, it ends.
+pub(crate) const DISK_AWAITED_SECONDS: u64 = 25;
 /// How often the spread of leaders is looked at.
 pub(crate) const SPREAD_EVERY: Duration = Duration::from_secs(5);
 /// After so many looks, one each [`FIND_EVERY`], a node with too few contacts leaves leading to others. Nodes do not all notice

@@ -12,6 +12,7 @@ mod describe;
 mod finding;
 mod gone;
 mod hints;
+mod hung_disk;
 mod keeper;
 mod levels;
 mod members;
@@ -118,6 +119,7 @@ pub(crate) struct Node {
     /// When the log last said again what a cluster waits for that has not begun.
     forming_said: Mutex<Duration>,
     clocks: time::Clocks,
+    hung_disk: hung_disk::HungDisk,
     reach: reach::Reach,
     contacts: contacts::Contacts,
     senders: gone::Senders,
@@ -184,6 +186,7 @@ impl Node {
         let node = Arc::new(Self {
             submitter: Submitter::new(asker.clone(), env.clone()),
             clocks: time::Clocks::new(),
+            hung_disk: hung_disk::HungDisk::default(),
             reach: reach::Reach::default(),
             contacts: contacts::Contacts::default(),
             senders: gone::Senders::default(),

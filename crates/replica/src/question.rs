@@ -68,7 +68,7 @@ pub(crate) enum Ask {
     /// How far is each node in the group, as its leader knows?
     #[prost(message, tag = "26")]
     Progress(()),
-    /// Do you take leaderships over? Not who may not vote, has no room on its disk, goes down, or has too few contacts.
+    /// Do you take leaderships over? Not who may not vote, goes down, or has trouble with its disk, clock or contacts.
     #[prost(message, tag = "27")]
     Votes(()),
     /// Which feature level does your program know? Those of the first release refuse the question.

@@ -6,8 +6,6 @@ use std::time::Duration;
 
 use cluster::{Cluster, Seeded};
 use halley_env::Rng as _;
-use halley_replica::Replica;
-use halley_shard::ChannelName;
 use tokio::time::sleep;
 
 /// By then, leaders have moved and are spread again.
@@ -21,42 +19,6 @@ fn ways(count: usize) -> impl Iterator<Item = Way> {
     all.filter(|(from, to)| from != to)
 }
 
-/// So many replicas, each of which leads one group.
-async fn spread(count: usize, seed: u64) -> Cluster {
-    let mut cluster = Cluster::new(count, seed);
-    cluster.shards = u16::try_from(count - 1).expect("few");
-    cluster.start_all().await;
-    cluster.served(0).await;
-    all_lead(&cluster).await;
-    cluster
-}
-
-async fn all_lead(cluster: &Cluster) {
-    for _ in 0..60 {
-        let leaders = leaders(cluster, 0).await;
-        let leads = |name: &String| leaders.iter().any(|(leader, _)| leader == name);
-        if cluster.places.iter().all(|place| leads(&place.name)) {
-            return;
-        }
-        sleep(Duration::from_secs(1)).await;
-    }
-    panic!("not spread: {:?}", leaders(cluster, 0).await);
-}
-
-fn replica(cluster: &Cluster, node: usize) -> &Replica {
-    cluster.places[node].replica.as_ref().expect("it runs")
-}
-
-/// Who leads each group, and its term, as `node` has heard.
-async fn leaders(cluster: &Cluster, node: usize) -> Vec<(String, u64)> {
-    let admin = replica(cluster, node).admin();
-    let status = admin.status(Duration::from_secs(5)).await;
-    let groups = status.expect("it has a cluster").groups.into_iter();
-    groups
-        .map(|group| (group.leader.unwrap_or_default(), group.term))
-        .collect()
-}
-
 fn refuse(cluster: &Cluster, refused: &[Way]) {
     for (from, to) in refused {
         let net = &cluster.net;
@@ -66,22 +28,7 @@ fn refuse(cluster: &Cluster, refused: &[Way]) {
 
 /// Whether `node` is ready, and takes a publish for each shard.
 async fn serves(cluster: &Cluster, node: usize) -> bool {
-    let checks = replica(cluster, node).checks();
-    checks.iter().all(|check| check.ok) && stores(cluster, node).await
-}
-
-async fn stores(cluster: &Cluster, node: usize) -> bool {
-    let shards = u64::from(cluster.shards);
-    for shard in 0..shards {
-        let hash = |name: &String| ChannelName::parse(name).expect("a name").hash64();
-        let mut names = (0..1_000).map(|number| format!("/c{number}"));
-        let channel = names.find(|name| hash(name) % shards == shard);
-        let channel = channel.expect("each shard has one");
-        if cluster.publish_to(node, &channel, 10).await.is_err() {
-            return false;
-        }
-    }
-    true
+    cluster.is_ready(node) && cluster.stores(node).await
 }
 
 /// What is wrong while these ways are refused. Leaders must come to rest. Whoever reaches a majority and is in contact with all
@@ -103,22 +50,22 @@ async fn faults(count: usize, seed: u64, refused: &[Way]) -> Vec<String> {
     serving.retain(|node| all_find_best && best.iter().all(|best| in_contact(*node, *best)));
     assert!(count > 3 || serving.len() == most);
 
-    let mut cluster = spread(count, seed).await;
+    let mut cluster = Cluster::spread(count, seed).await;
     refuse(&cluster, refused);
     sleep(SETTLED).await;
     let mut faults = Vec::new();
-    let before = leaders(&cluster, best[0]).await;
+    let before = cluster.leaders(best[0]).await;
     for node in serving {
         if !serves(&cluster, node).await {
             faults.push(format!("{seed}: {node} does not serve without {refused:?}"));
         }
     }
     sleep(SETTLED / 2).await;
-    if leaders(&cluster, best[0]).await != before {
+    if cluster.leaders(best[0]).await != before {
         faults.push(format!("{seed}: leaders keep moving without {refused:?}"));
     }
     cluster.net.heal();
-    all_lead(&cluster).await;
+    cluster.all_lead().await;
     cluster.assert_nobody_ended();
     for node in 0..count {
         cluster.cut_power(node).await;
@@ -156,7 +103,7 @@ async fn so_do_those_of_five() {
 #[tokio::test(start_paused = true)]
 async fn all_serve_within_ten_seconds_of_a_link_between_two_breaking() {
     for (a, b) in ways(3) {
-        let cluster = spread(3, 70).await;
+        let cluster = Cluster::spread(3, 70).await;
         cluster.net.cut(&cluster.address(a), &cluster.address(b));
         sleep(Duration::from_secs(9)).await;
         for node in 0..3 {
@@ -171,7 +118,7 @@ async fn a_replica_that_is_not_reached_stays_unready_under_leaders_it_never_hear
     let mut cluster = Cluster::three(71).await;
     sleep(SETTLED).await;
     for other in [1, 2] {
-        replica(&cluster, other).hand_over(SETTLED).await;
+        cluster.replica(other).hand_over(SETTLED).await;
     }
     refuse(&cluster, &[(1, 0), (2, 0)]);
     for other in [1, 2] {
@@ -182,18 +129,18 @@ async fn a_replica_that_is_not_reached_stays_unready_under_leaders_it_never_hear
     }
     sleep(SETTLED).await;
     assert!(serves(&cluster, 1).await && serves(&cluster, 2).await);
-    let checks = replica(&cluster, 0).checks();
+    let checks = cluster.replica(0).checks();
     assert!(!checks[0].ok, "{checks:?}");
     assert!(checks[0].detail.contains("do not reach it"), "{checks:?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_is_not_reached_stays_where_nobody_else_has_a_majority() {
-    let mut cluster = spread(3, 72).await;
+    let mut cluster = Cluster::spread(3, 72).await;
     cluster.stop(2).await;
     sleep(SETTLED).await;
     let own = async || {
-        let mut leaders = leaders(&cluster, 0).await;
+        let mut leaders = cluster.leaders(0).await;
         leaders.retain(|(leader, _)| leader == "n1");
         leaders
     };
@@ -207,11 +154,11 @@ async fn a_leader_that_is_not_reached_stays_where_nobody_else_has_a_majority() {
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_ends_moves_no_leadership_but_its_own() {
-    let mut cluster = spread(3, 73).await;
-    let before = leaders(&cluster, 0).await;
+    let mut cluster = Cluster::spread(3, 73).await;
+    let before = cluster.leaders(0).await;
     cluster.cut_power(2).await;
     sleep(SETTLED).await;
-    for (before, after) in before.iter().zip(leaders(&cluster, 0).await) {
+    for (before, after) in before.iter().zip(cluster.leaders(0).await) {
         assert_eq!(*before == after, before.0 != "n3", "{before:?} {after:?}");
     }
 }
@@ -219,10 +166,10 @@ async fn a_replica_that_ends_moves_no_leadership_but_its_own() {
 #[tokio::test(start_paused = true)]
 async fn leaderships_are_spread_among_those_in_contact_with_all() {
     for seed in 74..77 {
-        let cluster = spread(5, seed).await;
+        let cluster = Cluster::spread(5, seed).await;
         refuse(&cluster, &[(0, 1)]);
         sleep(SETTLED).await;
-        let leaders = leaders(&cluster, 2).await;
+        let leaders = cluster.leaders(2).await;
         let led = |name| leaders.iter().filter(|(leader, _)| leader == name).count();
         let mut counts = ["n3", "n4", "n5"].map(led);
         counts.sort_unstable();

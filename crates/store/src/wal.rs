@@ -320,6 +320,12 @@ impl Wal {
         self.inner.shared.state().group_state(group)
     }
 
+    /// The number of the write that is waited for, if any. While the disk hangs it stays the same.
+    #[must_use]
+    pub fn awaited_write(&self) -> Option<u64> {
+        self.inner.shared.state().awaited_lot()
+    }
+
     /// Writes the entries of `group` again, into the newest segment, so that the older ones can go. False when there
     /// are none or they have more than [`Wal::COPY_BYTES_MAX`] bytes: nothing happens then.
     pub fn copy_forward(&self, group: GroupId) -> bool {

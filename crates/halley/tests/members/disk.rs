@@ -1,5 +1,5 @@
 //! A disk that is full, has no inodes left, or fails: proposals stop before the log does, leadership moves, and the node comes
-//! back; by itself, but for a disk that fails, which must end it.
+//! back; by itself, but for a disk that fails or hangs for long, which must end it.
 
 use std::{fs, time::Duration};
 
@@ -14,6 +14,7 @@ use crate::{
     world::{self, sees_of},
 };
 
+const FULL: &str = "the disk is full";
 const MIB: u64 = 1 << 20;
 /// A node takes no proposals when fewer than a tenth of its inodes are free: 819 on these disks.
 const INODES_LEFT: u64 = 400;
@@ -35,11 +36,31 @@ fn disks_fill_up_and_fail() {
     });
 }
 
+#[test]
+fn a_node_whose_disk_hangs_steps_back_and_ends() {
+    let name = "disk::a_node_whose_disk_hangs_steps_back_and_ends";
+    world::test(name, 0, &[], async |world: World| {
+        world::start(&world).await;
+        let clients = world::clients(&world);
+        let node = &world.replicas()[0];
+        leads_until(&world, &clients, &["the disk hangs"], || {
+            node.delay_syncs(3_600_000).expect("it is told");
+        })
+        .await;
+        let exit = until("the end of the node", async || node.last_exit()).await;
+        assert_eq!(exit.code, Some(INTERNAL), "{exit:?}");
+        node.delay_syncs(0).expect("it is told");
+        node.start().expect("it starts");
+        goes_on(&world).await;
+        clients.judge().await;
+    });
+}
+
 async fn a_full_disk_stops_proposals_and_recovers_by_itself(world: &World, clients: &Clients) {
     let disk = world.disk(0);
     // To below the threshold, and to the brim.
     for left in [30 * MIB, 4 * MIB] {
-        leads_until(world, clients, "bytes are free", || {
+        leads_until(world, clients, &[FULL, "bytes are free"], || {
             disk.fill(left).expect("it has room");
         })
         .await;
@@ -57,7 +78,7 @@ async fn a_disk_without_free_inodes_stops_proposals_and_recovers_by_itself(
     let before = usize::try_from(node.log_length()).expect("a log in memory");
     // To below a tenth, and to none at all.
     for left in [INODES_LEFT, 0] {
-        leads_until(world, clients, "inodes are free", || {
+        leads_until(world, clients, &[FULL, "inodes are free"], || {
             disk.fill_inodes(left).expect("it has some");
         })
         .await;
@@ -66,7 +87,7 @@ async fn a_disk_without_free_inodes_stops_proposals_and_recovers_by_itself(
     }
     let said = fs::read(node.log()).expect("it has said something");
     let said = String::from_utf8_lossy(&said[before..]);
-    for news in ["the disk is full", "there is room on the disk again"] {
+    for news in [FULL, "there is room on the disk again"] {
         let told = said.lines().filter(|line| line.contains(news));
         let warnings = told.filter(|line| line.contains("WARN")).count();
         assert_eq!(warnings, 2, "{news}");
@@ -86,8 +107,8 @@ async fn a_node_whose_disk_fails_ends(world: &World, clients: &Clients) {
     goes_on(world).await;
 }
 
-/// Waits until n1 leads something, lets `strike` take its room, and waits until it leads nothing and says why; the others go on.
-async fn leads_until(world: &World, clients: &Clients, why: &str, strike: impl FnOnce()) {
+/// Waits until n1 leads something, lets `strike` hit its disk, and waits until it leads nothing and says why; the others go on.
+async fn leads_until(world: &World, clients: &Clients, why: &[&str], strike: impl FnOnce()) {
     let (node, other) = (&world.replicas()[0], &world.replicas()[1]);
     clients.more(50).await;
     sees_of(other, "n1 leads something", |status| {
@@ -97,15 +118,18 @@ async fn leads_until(world: &World, clients: &Clients, why: &str, strike: impl F
     strike();
     until("n1 is not ready, and says why", async || {
         let (status, told) = node.ops("/readyz").await.ok()?;
-        let told = told.contains("the disk is full") && told.contains(why);
+        let told = why.iter().all(|why| told.contains(why));
         (status == 503 && told).then_some(())
     })
     .await;
-    let nothing = |status: &_| (!leads(status)).then_some(());
+    let nothing = |status: &halley_client::ClusterStatus| {
+        let all_are_led = status.groups.iter().all(|group| group.leader.is_some());
+        (all_are_led && !leads(status)).then_some(())
+    };
     sees_of(other, "n1 leads nothing", nothing).await;
     clients.more(100).await;
     let still = sees_of(other, "the cluster", |status| Some(leads(status)));
-    assert!(!still.await, "n1 leads with a full disk");
+    assert!(!still.await, "n1 leads though {why:?}");
 }
 
 async fn goes_on(world: &World) {

@@ -61,7 +61,8 @@ impl Answering for NodeAnswering {
             if matches!(lane, Lane::Append | Lane::Snapshot)
                 && !cfg!(halley_bug = "old_disk_takes_entries")
             {
-                if !node.takes_entries(head.from).await {
+                // Behind a disk that hangs, each new stream would only fill more memory.
+                if node.hung_disk.others_go_on() || !node.takes_entries(head.from).await {
                     return stream::empty().boxed();
                 }
                 up = node.until_old(up);
@@ -239,7 +240,8 @@ impl Node {
         self.is_fit_to_lead()
     }
 
-    /// The same, whomever it is in contact with: not while it hands its own over, is being replaced, or its disk is full.
+    /// The same, whomever it is in contact with: not while it hands its own over, is being replaced, has a wrong clock, or its disk
+    /// is full or late.
     ///
     /// # Errors
     /// Why it is not, for people.
@@ -249,6 +251,12 @@ impl Node {
         }
         if self.is_replaced() {
             return Err("this node is being replaced".into());
+        }
+        if self.hung_disk.is_late() {
+            return Err("this node waits for its disk".into());
+        }
+        if let Some(why) = self.noticed("clock") {
+            return Err(why);
         }
         self.proposals_may_go_on()
             .map_err(|error| error.to_string())

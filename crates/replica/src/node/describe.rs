@@ -57,6 +57,7 @@ impl Node {
         let brim = self.ground.brim.load(Ordering::Acquire);
         let full = self.full.load(Ordering::Acquire);
         let full = full && (brim || self.relieved.load(Ordering::Acquire));
+        let disk = self.hung_disk.told().or_else(|| notice("disk"));
         let vote = self.vote();
         vec![
             Check {
@@ -75,8 +76,8 @@ impl Node {
             },
             Check {
                 name: "disk",
-                ok: !full,
-                detail: notice("disk").unwrap_or_else(|| "there is room".into()),
+                ok: !full && !self.hung_disk.others_go_on(),
+                detail: disk.unwrap_or_else(|| "there is room".into()),
             },
         ]
     }

@@ -201,7 +201,12 @@ impl Node {
             let alone = is_full && !self.relieved.load(Ordering::Acquire);
             alone.then(|| "this disk is full, and no other replica takes over".to_owned())
         };
-        self.undecided().or_else(no_room)
+        let hangs = || {
+            self.hung_disk
+                .told()
+                .filter(|_| !self.hung_disk.others_go_on())
+        };
+        self.undecided().or_else(no_room).or_else(hangs)
     }
 
     /// Which groups can decide nothing, and for how long.
@@ -232,6 +237,9 @@ impl Node {
         if self.ground.brim.load(Ordering::Acquire) {
             return Some("its disk has no room for more".into());
         }
+        if let Some(why) = self.hung_disk.told() {
+            return Some(why);
+        }
         let is_level = self.shards().iter().all(|shard| shard.gate().is_open());
         if !is_level {
             return Some("it has not caught up with the others yet".into());
@@ -240,7 +248,7 @@ impl Node {
     }
 
     /// Which leaders do not reach this node, for people: it gets none of their events. No leader reaches an old copy of a disk.
-    /// Nothing where all do, or where it takes none because its disk is full.
+    /// Nothing where all do, or where it takes none because its disk is full or hangs.
     pub(super) fn unreached(&self) -> Option<String> {
         if self.is_old() {
             return Some("its disk is an old copy".into());
@@ -251,7 +259,8 @@ impl Node {
             let since = self.reach.sight(group.id()).unreached_since;
             since.is_some_and(|since| since + limits::ELECTED_WITHIN <= now)
         });
-        if groups.is_empty() || self.ground.brim.load(Ordering::Acquire) {
+        let takes_none = self.ground.brim.load(Ordering::Acquire) || self.hung_disk.is_late();
+        if groups.is_empty() || takes_none {
             return None;
         }
         let led = |group: &Arc<Group>| {

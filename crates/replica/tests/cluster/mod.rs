@@ -2,6 +2,8 @@
 
 #![allow(dead_code, reason = "each test program uses a part of it")]
 
+mod hang;
+mod leaders;
 pub(crate) mod net;
 
 use std::{
@@ -94,6 +96,7 @@ pub(crate) struct Place {
     pub(crate) ended: Arc<Mutex<Vec<String>>>,
     /// How far its wall clock is ahead, in milliseconds.
     pub(crate) ahead_ms: Arc<AtomicU64>,
+    pub(crate) hang: hang::Hang,
     starts: u64,
 }
 
@@ -106,6 +109,7 @@ impl Place {
             replica: None,
             ended: Arc::default(),
             ahead_ms: Arc::default(),
+            hang: hang::Hang::default(),
             starts: 0,
         }
     }
@@ -198,6 +202,7 @@ impl Cluster {
         };
         let env = Env {
             clock: Arc::new(clock),
+            spawn: Arc::new(place.hang.clone()),
             ..env(seed)
         };
         let started = Replica::start(config, env, disk, Arc::new(cable), fatal);
@@ -261,6 +266,14 @@ impl Cluster {
             cluster.served(index).await;
         }
         cluster
+    }
+
+    pub(crate) fn replica(&self, index: usize) -> &Replica {
+        self.places[index].replica.as_ref().expect("it runs")
+    }
+
+    pub(crate) fn is_ready(&self, index: usize) -> bool {
+        self.replica(index).checks().iter().all(|check| check.ok)
     }
 
     pub(crate) fn log(&self, index: usize) -> Arc<dyn ShardLog> {

@@ -53,6 +53,9 @@ pub(super) struct State {
     pub(super) files: BTreeMap<u64, Arc<dyn DiskFile>>,
     queue: VecDeque<Op>,
     riders: BTreeMap<(GroupId, Slot), Bytes>,
+    /// Lots that are durable, and whether one more has been taken.
+    settled: u64,
+    is_writing: bool,
     closing: bool,
     ended: bool,
     failed: Option<io::Error>,
@@ -186,6 +189,7 @@ impl Shared {
         for live in state.live.values_mut() {
             live.writing();
         }
+        state.is_writing = true;
         Some(Lot {
             ops: std::mem::take(&mut state.queue),
             riders: std::mem::take(&mut state.riders),
@@ -205,7 +209,10 @@ impl Shared {
 
     /// All that was taken is durable and in the index.
     pub(super) fn settle(&self) {
-        for live in self.state().live.values_mut() {
+        let mut state = self.state();
+        state.settled += 1;
+        state.is_writing = false;
+        for live in state.live.values_mut() {
             live.written(self.cache_bytes);
         }
     }
@@ -248,6 +255,12 @@ impl Shared {
 }
 
 impl State {
+    /// The number of the lot that is being written, or waits for that.
+    pub(super) fn awaited_lot(&self) -> Option<u64> {
+        let waits = self.is_writing || !self.queue.is_empty();
+        (waits && self.failed.is_none()).then_some(self.settled)
+    }
+
     /// The file that `place` lies in.
     pub(super) fn file_of(&self, place: Place) -> Option<Arc<dyn DiskFile>> {
         self.files.get(&u64::from(place.segment)).cloned()

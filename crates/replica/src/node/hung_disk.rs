@@ -1,0 +1,105 @@
+//! A disk on which a write of the log neither ends nor fails. Raft does not notice: a leader goes on with its followers' disks
+//! and keeps all in memory, and a follower stands still.
+//!
+//! Invariant: the node steps back, and later ends, only while the others are a majority whose disks work. Nothing here waits for
+//! the disk.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, AtomicU64, Ordering},
+};
+
+use futures_util::future::join_all;
+
+use super::Node;
+use crate::limits;
+
+/// What the last look at the log found.
+#[derive(Debug, Default)]
+pub(super) struct HungDisk {
+    /// How long one write has been waited for. Counted in looks, so that a process that was paused does not blame its disk.
+    seconds: AtomicU64,
+    others_go_on: AtomicBool,
+}
+
+impl HungDisk {
+    /// Whether it may turn out to hang.
+    pub(super) fn is_late(&self) -> bool {
+        self.seconds.load(Ordering::Acquire) >= limits::DISK_LATE_SECONDS
+    }
+
+    /// That it hangs, for people; nothing where it does not.
+    pub(super) fn told(&self) -> Option<String> {
+        let seconds = self.seconds.load(Ordering::Acquire);
+        (seconds >= limits::DISK_HANGS_SECONDS)
+            .then(|| format!("the disk hangs: a write of the log has not ended for {seconds} s"))
+    }
+
+    /// Whether it hangs, and the other replicas can do without this one.
+    pub(super) fn others_go_on(&self) -> bool {
+        self.others_go_on.load(Ordering::Acquire)
+    }
+}
+
+impl Node {
+    /// Looks at the log's writes each second, for as long as it is polled.
+    pub(super) async fn watch_writes(self: Arc<Self>) {
+        let disk = &self.hung_disk;
+        let (mut awaited, mut left_out) = (None, 0);
+        loop {
+            let before = std::mem::replace(&mut awaited, self.ground.wal.awaited_write());
+            if awaited.is_some() && awaited == before {
+                disk.seconds.fetch_add(1, Ordering::AcqRel);
+            } else {
+                disk.seconds.store(0, Ordering::Release);
+                left_out = 0;
+            }
+            let why = disk.told();
+            self.tell_of_hung_disk(why.as_deref());
+            let others_go_on = why.is_some() && self.others_are_a_majority().await;
+            disk.others_go_on.store(others_go_on, Ordering::Release);
+            if let Some(why) = why.filter(|_| others_go_on) {
+                left_out += 1;
+                // Its subscribers get nothing here, and go to another node then.
+                if left_out > limits::DISK_AWAITED_SECONDS {
+                    return (self.ground.fatal)(why);
+                }
+                self.hand_over_briefly().await;
+            }
+            self.env.clock.next(limits::WRITES_LOOKED_AT_EVERY).await;
+        }
+    }
+
+    fn tell_of_hung_disk(&self, why: Option<&str>) {
+        metrics::gauge!("halley_replica_disk_hangs").set(u8::from(why.is_some()));
+        match (why, self.noticed("hung disk")) {
+            (Some(why), None) => tracing::warn!("{why}"),
+            (None, Some(_)) => tracing::warn!("the disk hangs no more"),
+            _ => {}
+        }
+        self.notice_quietly("hung disk", why.unwrap_or_default().to_owned());
+    }
+
+    /// Whether a majority of the voters could lead, without this node.
+    async fn others_are_a_majority(&self) -> bool {
+        let Some(meta) = self.meta() else {
+            return false;
+        };
+        let voters = meta.group.told_voters();
+        let asked = voters.iter().filter(|voter| *voter != self.me());
+        let asked = asked.map(async |voter| self.may_lead(voter).await.then_some(voter));
+        let fit = join_all(asked).await;
+        voters.has_majority(|voter| fit.contains(&Some(*voter)))
+    }
+
+    /// Hands over what it leads. A group that waits for the disk may never answer, nor notice that it leads no more.
+    async fn hand_over_briefly(&self) {
+        let groups = self.groups();
+        let led = groups.iter().filter(|group| group.leads());
+        tokio::select! {
+            biased;
+            _ = join_all(led.map(|group| self.hand_group_over(group))) => {}
+            () = self.env.clock.sleep(limits::ASK_MIN) => {}
+        }
+    }
+}
