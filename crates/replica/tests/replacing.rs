@@ -103,6 +103,15 @@ impl Cluster {
     }
 }
 
+/// As when a node sends the command again because the answer was lost.
+#[tokio::test(start_paused = true)]
+async fn a_replacement_that_is_proposed_twice_succeeds_twice() {
+    let mut cluster = Cluster::three(20).await;
+    let new = cluster.join(0).await;
+    tokio::join!(cluster.replace(0, 2, new), cluster.replace(1, 2, new));
+    cluster.wait_until_is(0, new, Standing::Voter).await;
+}
+
 /// Its disk names two other voters, and both are gone.
 #[tokio::test(start_paused = true)]
 async fn a_voter_that_missed_a_replacement_makes_a_majority_with_the_newcomer() {

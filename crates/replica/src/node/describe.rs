@@ -263,6 +263,18 @@ impl Node {
         }
     }
 
+    /// Whether `new` has taken the place of `old` since the node table was as `before`. Waits a moment for this node to hear of it.
+    async fn is_replaced_since(&self, before: &Meta, old: NodeId, new: NodeId) -> bool {
+        let standings = |state: &Meta| [old, new].map(|node| Some(state.node(node)?.standing));
+        let was_due = standings(before) == [Standing::Voter, Standing::Learner].map(Some);
+        let Some(meta) = self.meta().filter(|_| was_due) else {
+            return false;
+        };
+        let after = [Standing::Retired, Standing::Voter].map(Some);
+        let done = |state: &Meta| (standings(state) == after).then_some(());
+        self.soon(meta.machine.when(done)).await.is_some()
+    }
+
     pub(super) fn state(&self) -> Result<Meta, AdminError> {
         let state = self.meta().map(|meta| meta.machine.with(Meta::clone));
         state
@@ -353,6 +365,14 @@ impl ClusterAdmin for NodeAdmin {
             }
             let command = MetaCommand::Replace { old, new };
             let decided = self.0.propose_meta(&command, deadline).await;
+            // A command that was sent again is refused while the first one is carried out.
+            if matches!(
+                decided,
+                Some(MetaReply::Refused(MetaRefusal::NotAVoter { .. }))
+            ) && self.0.is_replaced_since(&state, old, new).await
+            {
+                return Ok(());
+            }
             self.0.decided(decided)
         })
     }
