@@ -107,13 +107,19 @@ pub(crate) fn ways(broker: &Broker, meant: impl Fn(usize, usize) -> bool) -> Vec
 
 /// Every piece of work of its disk takes long for a while.
 pub(crate) async fn slow_disk(broker: &Broker, rng: &SeededRng, name: &'static str, a: usize) {
-    let slow_ms = rng.between(2, 400);
+    // At times long enough for the replica to step back, never for it to end.
+    let slow_ms = match rng.chance(15) {
+        true => rng.between(6_000, 10_000),
+        false => rng.between(2, 400),
+    };
     let machine = &broker.nodes[a].machine;
     let before = machine.slowed();
     let slow = machine.slow_down(slow_ms);
     tokio::time::sleep(rng.millis(100, 4_000)).await;
     drop(slow);
     let late = machine.slowed() - before;
+    // The fault is not over before the last piece that it holds has been done.
+    tokio::time::sleep(Duration::from_millis(slow_ms)).await;
     let proof = (late > 0).then(|| format!("{late} pieces of work were late"));
     broker.struck_by(name, format!("n{} {slow_ms} ms", a + 1), proof);
 }
