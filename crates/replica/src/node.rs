@@ -159,22 +159,14 @@ impl Node {
         peers: Arc<dyn Peers>,
         fatal: Fatal,
     ) -> Arc<Self> {
-        let Opened {
-            founds,
-            identity,
-            directory,
-            wal,
-            snapshots,
-            room,
-            lock,
-        } = opened;
+        let identity = opened.identity;
         let me = identity.node;
         let asker = Asker::new(peers, me, Process(env.rng.next_u64().max(1)));
         let ground = Ground {
             me,
             env: env.clone(),
-            wal,
-            snapshots,
+            wal: opened.wal,
+            snapshots: opened.snapshots,
             asker: asker.clone(),
             timing: config.timing,
             log_entries: config.keeping.log_entries,
@@ -182,7 +174,7 @@ impl Node {
             brim: Arc::default(),
         };
         let ends = Self::log_ends(&ground.wal, &ground.snapshots);
-        let formation = Self::formation(&config, &identity, &ground, founds);
+        let formation = Self::formation(&config, &identity, &ground, opened.founds);
         let node = Arc::new(Self {
             submitter: Submitter::new(asker.clone(), env.clone()),
             clocks: time::Clocks::new(),
@@ -193,7 +185,7 @@ impl Node {
             current: current::Current::default(),
             config,
             disk,
-            directory,
+            directory: opened.directory,
             ground,
             asker,
             identity: Mutex::new(identity),
@@ -223,8 +215,8 @@ impl Node {
             notices: Mutex::default(),
             forming_said: Mutex::default(),
             tasks: Mutex::default(),
-            room: Mutex::new(Some(room)),
-            lock: Mutex::new(Some(lock)),
+            room: Mutex::new(Some(opened.room)),
+            lock: Mutex::new(Some(opened.lock)),
             env,
         });
         node.spawn("replica-life", Arc::clone(&node).live());
