@@ -98,3 +98,30 @@ async fn a_replica_whose_clock_is_far_ahead_gets_no_shard_back_until_it_is_right
     ahead_ms.store(0, Ordering::Relaxed);
     cluster.all_lead().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_whose_disk_hangs_stays_where_the_others_do_not_reach_each_other() {
+    let cluster = Cluster::spread(3, 84).await;
+    cluster.net.cut(&cluster.address(1), &cluster.address(2));
+    sleep(Duration::from_secs(15)).await;
+    cluster.places[0].hang.set(true);
+    publish_for(&cluster, 1, 60).await;
+    cluster.assert_nobody_ended();
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_whole_replica_stays_ready_beside_a_former_leader_whose_disk_hangs() {
+    for (lost, last) in [(1, 2), (2, 1)] {
+        let mut cluster = Cluster::spread(3, 85).await;
+        cluster.places[0].hang.set(true);
+        publish_for(&cluster, last, 9).await;
+        cluster.cut_power(lost).await;
+        sleep(Duration::from_secs(60)).await;
+        assert!(
+            cluster.is_ready(last),
+            "{:?}",
+            cluster.replica(last).checks()
+        );
+        cluster.assert_nobody_ended();
+    }
+}

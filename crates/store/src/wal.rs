@@ -323,7 +323,7 @@ impl Wal {
     /// The number of the write that is waited for, if any. While the disk hangs it stays the same.
     #[must_use]
     pub fn awaited_write(&self) -> Option<u64> {
-        self.inner.shared.state().awaited_lot()
+        self.inner.shared.progress()
     }
 
     /// Writes the entries of `group` again, into the newest segment, so that the older ones can go. False when there

@@ -186,6 +186,8 @@ impl Node {
             self.asker.memory().logged(node, process, group.0, mark);
         }
         match ask {
+            // A group that waits for the disk has not noticed that another node leads.
+            Ask::Progress(()) if self.hung_disk.told().is_some() => Say::Elsewhere(0),
             Ask::Progress(()) => match found.progress() {
                 Some(progress) => Say::Progress(progress),
                 None => Say::Elsewhere(found.leader().map_or(0, NodeId::get)),

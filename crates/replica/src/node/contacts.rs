@@ -19,6 +19,7 @@ use futures_util::future::join_all;
 
 use super::{Node, begin::META, held};
 use crate::{
+    group::Group,
     identity::NodeId,
     limits,
     meta::Meta,
@@ -131,6 +132,39 @@ impl Node {
         if voters.is_subset(own) {
             return Comparison::NobodyBetter;
         }
+        let (fit, all_answered) = self.ask_for_contacts(voters).await;
+        let able = fit
+            .iter()
+            .filter(|(node, contacts)| self.could_lead(**node, contacts));
+        let counts = able.map(|(node, contacts)| (contacts.intersection(voters).count(), *node));
+        match counts.max() {
+            Some((count, best)) if count > own.intersection(voters).count() => {
+                Comparison::Better(best)
+            }
+            _ if all_answered => Comparison::NobodyBetter,
+            _ => Comparison::Unknown,
+        }
+    }
+
+    /// The voters that could lead every group without this node: each is in contact with a majority that is fit to lead too.
+    pub(super) async fn possible_successors(&self) -> BTreeSet<NodeId> {
+        let voters = self.meta().map(|meta| meta.machine.with(Meta::voters));
+        let (fit, _) = self.ask_for_contacts(&voters.unwrap_or_default()).await;
+        let all: BTreeSet<_> = fit.keys().copied().collect();
+        let is_able = |node: &NodeId| {
+            let contacts = &fit[node] & &all;
+            self.groups()
+                .iter()
+                .all(|group| elects(group, *node, &contacts))
+        };
+        all.iter().copied().filter(is_able).collect()
+    }
+
+    /// The contacts of the other `voters` that are fit to lead, and whether all that were asked have answered.
+    async fn ask_for_contacts(
+        &self,
+        voters: &BTreeSet<NodeId>,
+    ) -> (BTreeMap<NodeId, BTreeSet<NodeId>>, bool) {
         let mut others = self.answering_nodes();
         others.retain(|node| *node != self.me() && voters.contains(node));
         let asked = others.iter().map(|node| {
@@ -139,33 +173,30 @@ impl Node {
                 .answer_or_refusal(*node, META.0, ask, limits::ASK_MAX)
         });
         let answers = join_all(asked).await;
-        let counts = others.iter().zip(&answers).filter_map(|(node, answer)| {
+        let fit = others.iter().zip(&answers).filter_map(|(node, answer)| {
             let Ok(Say::Contacts(form)) = answer else {
                 return None;
             };
-            let contacts: BTreeSet<_> =
-                form.nodes.iter().copied().filter_map(NodeId::new).collect();
-            let count = contacts.intersection(voters).count();
-            self.could_lead(*node, &contacts).then_some((count, *node))
+            let contacts = form.nodes.iter().copied().filter_map(NodeId::new);
+            Some((*node, contacts.collect()))
         });
-        match counts.max() {
-            Some((count, best)) if count > own.intersection(voters).count() => {
-                Comparison::Better(best)
-            }
-            _ if answers.iter().all(Result::is_ok) => Comparison::NobodyBetter,
-            _ => Comparison::Unknown,
-        }
+        (fit.collect(), answers.iter().all(Result::is_ok))
     }
 
-    /// Whether `node` votes in every group, and its `contacts` are a majority of each. Who answers this node but takes no entries
-    /// from it would take none from `node` either: its disk is old or full.
+    /// Whether its `contacts` could elect `node` in every group. Who answers this node but takes no entries from it would take
+    /// none from `node` either: its disk is old or full.
     fn could_lead(&self, node: NodeId, contacts: &BTreeSet<NodeId>) -> bool {
         let there = self.answering_nodes();
         self.groups().iter().all(|group| {
-            let (voters, mut deaf) = (group.told_voters(), group.deaf());
-            deaf.retain(|node| there.contains(node));
-            voters.iter().any(|voter| voter == node)
-                && voters.has_majority(|voter| contacts.contains(voter) && !deaf.contains(voter))
+            let deaf = group.deaf().into_iter().filter(|node| there.contains(node));
+            elects(group, node, &(contacts - &deaf.collect()))
         })
     }
+}
+
+/// Whether `node` votes in `group`, and its `contacts` are a majority there.
+fn elects(group: &Group, node: NodeId, contacts: &BTreeSet<NodeId>) -> bool {
+    let voters = group.told_voters();
+    voters.iter().any(|voter| voter == node)
+        && voters.has_majority(|voter| contacts.contains(voter))
 }

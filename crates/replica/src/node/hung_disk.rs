@@ -1,18 +1,21 @@
 //! A disk on which a write of the log neither ends nor fails. Raft does not notice: a leader goes on with its followers' disks
 //! and keeps all in memory, and a follower stands still.
 //!
-//! Invariant: the node steps back, and later ends, only while the others are a majority whose disks work. Nothing here waits for
-//! the disk.
+//! Invariant: the node steps back, and later ends, only while the others say that they can go on without it. Nothing here waits
+//! for the disk.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, AtomicU64, Ordering},
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
 };
 
 use futures_util::future::join_all;
 
 use super::Node;
-use crate::limits;
+use crate::{identity::NodeId, limits};
 
 /// What the last look at the log found.
 #[derive(Debug, Default)]
@@ -52,19 +55,22 @@ impl Node {
                 disk.seconds.fetch_add(1, Ordering::AcqRel);
             } else {
                 disk.seconds.store(0, Ordering::Release);
-                left_out = 0;
             }
             let why = disk.told();
             self.tell_of_hung_disk(why.as_deref());
-            let others_go_on = why.is_some() && self.others_are_a_majority().await;
+            let successors = match why {
+                Some(_) => self.possible_successors().await,
+                None => BTreeSet::new(),
+            };
+            let others_go_on = !successors.is_empty();
+            left_out = if others_go_on { left_out + 1 } else { 0 };
             disk.others_go_on.store(others_go_on, Ordering::Release);
             if let Some(why) = why.filter(|_| others_go_on) {
-                left_out += 1;
                 // Its subscribers get nothing here, and go to another node then.
                 if left_out > limits::DISK_AWAITED_SECONDS {
                     return (self.ground.fatal)(why);
                 }
-                self.hand_over_briefly().await;
+                self.hand_over_to(&successors).await;
             }
             self.env.clock.next(limits::WRITES_LOOKED_AT_EVERY).await;
         }
@@ -80,25 +86,16 @@ impl Node {
         self.notice_quietly("hung disk", why.unwrap_or_default().to_owned());
     }
 
-    /// Whether a majority of the voters could lead, without this node.
-    async fn others_are_a_majority(&self) -> bool {
-        let Some(meta) = self.meta() else {
-            return false;
-        };
-        let voters = meta.group.told_voters();
-        let asked = voters.iter().filter(|voter| *voter != self.me());
-        let asked = asked.map(async |voter| self.may_lead(voter).await.then_some(voter));
-        let fit = join_all(asked).await;
-        voters.has_majority(|voter| fit.contains(&Some(*voter)))
-    }
-
-    /// Hands over what it leads. A group that waits for the disk may never answer, nor notice that it leads no more.
-    async fn hand_over_briefly(&self) {
+    /// Hands what it leads to one of `successors`. A group that waits for the disk may never answer, nor notice that it leads no more.
+    async fn hand_over_to(&self, successors: &BTreeSet<NodeId>) {
         let groups = self.groups();
-        let led = groups.iter().filter(|group| group.leads());
+        let handing = groups
+            .iter()
+            .filter_map(|group| Some(group.transfer(group.most_current(successors)?)));
+        let handing = join_all(handing);
         tokio::select! {
             biased;
-            _ = join_all(led.map(|group| self.hand_group_over(group))) => {}
+            _ = handing => {}
             () = self.env.clock.sleep(limits::ASK_MIN) => {}
         }
     }

@@ -297,8 +297,7 @@ impl Node {
     pub(super) async fn hand_group_over(&self, group: &Group) {
         let mut voters = group.standing().voters;
         while let Some(other) = group.most_current(&voters) {
-            if self.may_lead(other).await {
-                let _again = group.transfer(other).await;
+            if self.may_lead(other).await && group.transfer(other).await.is_ok() {
                 return;
             }
             voters.remove(&other);

@@ -165,6 +165,7 @@ impl Committer {
         match found
             .into_iter()
             .map(read_one)
+            .inspect(|_| self.shared.note_progress())
             .collect::<io::Result<Vec<_>>>()
         {
             Ok(entries) => self.append(group, first, &entries, true),
@@ -229,6 +230,7 @@ impl Committer {
         }
         tail.end.offset += bytes.len() as u64;
         tail.number += 1;
+        self.shared.note_progress();
         Ok(())
     }
 
@@ -246,11 +248,14 @@ impl Committer {
         };
         let length_min = start.len() + bytes + FRAME_HEAD;
         let (file, length) = keeper.take(segment, length_min as u64)?;
+        self.shared.note_progress();
         start[..SEGMENT_HEAD].copy_from_slice(&frame::segment_head(segment, length));
         let clock = self.clock.as_deref();
         write_synced(&*file, &start, 0, clock)?;
+        self.shared.note_progress();
         let mark = frame::mark(Kind::Roll, number, old, end);
         write_synced(&*self.tail.file, &mark, old.offset, clock)?;
+        self.shared.note_progress();
         self.shared.state().files.insert(segment, Arc::clone(&file));
         self.tail = Tail {
             file,

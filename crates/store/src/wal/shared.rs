@@ -5,7 +5,10 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     fmt, io,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{
+        Arc, Mutex, MutexGuard,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use bytes::Bytes;
@@ -53,8 +56,7 @@ pub(super) struct State {
     pub(super) files: BTreeMap<u64, Arc<dyn DiskFile>>,
     queue: VecDeque<Op>,
     riders: BTreeMap<(GroupId, Slot), Bytes>,
-    /// Lots that are durable, and whether one more has been taken.
-    settled: u64,
+    /// Whether a lot has been taken that is not durable yet.
     is_writing: bool,
     closing: bool,
     ended: bool,
@@ -64,6 +66,7 @@ pub(super) struct State {
 /// The state under its lock, and who is told of a failure.
 pub(super) struct Shared {
     state: Mutex<State>,
+    progress: AtomicU64,
     cache_bytes: usize,
     failed: Box<dyn Fn(&io::Error) + Send + Sync>,
 }
@@ -103,6 +106,7 @@ impl Shared {
         };
         Self {
             state: Mutex::new(state),
+            progress: AtomicU64::new(0),
             cache_bytes,
             failed,
         }
@@ -209,12 +213,24 @@ impl Shared {
 
     /// All that was taken is durable and in the index.
     pub(super) fn settle(&self) {
+        self.note_progress();
         let mut state = self.state();
-        state.settled += 1;
         state.is_writing = false;
         for live in state.live.values_mut() {
             live.written(self.cache_bytes);
         }
+    }
+
+    /// The committer has waited for the disk, and goes on.
+    pub(super) fn note_progress(&self) {
+        self.progress.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// How often it has, while there is something to write.
+    pub(super) fn progress(&self) -> Option<u64> {
+        let state = self.state();
+        let waits = state.is_writing || !state.queue.is_empty();
+        (waits && state.failed.is_none()).then(|| self.progress.load(Ordering::Relaxed))
     }
 
     /// Nothing is durable any more from here on. Tells whoever wants to know, once.
@@ -255,12 +271,6 @@ impl Shared {
 }
 
 impl State {
-    /// The number of the lot that is being written, or waits for that.
-    pub(super) fn awaited_lot(&self) -> Option<u64> {
-        let waits = self.is_writing || !self.queue.is_empty();
-        (waits && self.failed.is_none()).then_some(self.settled)
-    }
-
     /// The file that `place` lies in.
     pub(super) fn file_of(&self, place: Place) -> Option<Arc<dyn DiskFile>> {
         self.files.get(&u64::from(place.segment)).cloned()

@@ -219,3 +219,23 @@ async fn what_was_found_is_durable() {
         assert_eq!(all(&place.open(), A), entries(A, 1..6, 10));
     }
 }
+
+/// Else a disk that is slow would seem to hang.
+#[tokio::test]
+async fn each_sync_of_a_long_append_is_another_awaited_write() {
+    let (_, place) = Place::memory(64 * 1024);
+    let wal = place.open();
+    let append = |indices: std::ops::Range<u64>| {
+        let (done, ticket) = Ticket::new();
+        wal.append(A, indices.start, entries(A, indices, 40_000), done)
+            .unwrap();
+        (wal.awaited_write().expect("it is not written yet"), ticket)
+    };
+    assert_eq!(wal.awaited_write(), None);
+    let (first, ticket) = append(1..11);
+    ticket.wait().await.unwrap();
+    assert_eq!(wal.awaited_write(), None);
+    let (next, _) = append(11..12);
+    // Ten segments, and three syncs for each but the first.
+    assert!(next - first >= 28, "{first}, {next}");
+}
