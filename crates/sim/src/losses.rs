@@ -31,9 +31,10 @@ use crate::{
 const MENDED_WITHIN: Duration = Duration::from_secs(300);
 /// An operator replaces by hand what was not replaced this long after it could have been.
 const BY_HAND_AFTER: Duration = Duration::from_secs(20);
-/// How often somebody looks who waits for a change of who votes, and how long one takes about.
+/// How often somebody looks who waits for a change of who votes.
 const CHANGE_LOOK_EVERY: Duration = Duration::from_millis(20);
-const CHANGE_TAKES_MS: u64 = 200;
+/// How often a replica takes the next step of such a change.
+const STEP_EVERY: Duration = Duration::from_millis(250);
 const LOOK_EVERY: Duration = Duration::from_millis(300);
 /// A node has this long to say what it makes of its disk.
 const FOUND_WITHIN: Duration = Duration::from_secs(15);
@@ -270,7 +271,7 @@ impl Losing {
         let mut strikes = self.rng.now_and_then(50, 1, 3);
         while seen < 3 {
             if strikes > 0 {
-                strikes -= u64::from(self.strike_change().await);
+                strikes -= u64::from(self.strike_change(old).await);
             } else {
                 tokio::time::sleep(LOOK_EVERY).await;
             }
@@ -302,19 +303,31 @@ impl Losing {
     }
 
     /// Waits a little for a change of who votes; if one is under way, the leader of a group goes in the middle of it.
-    async fn strike_change(&self) -> bool {
+    async fn strike_change(&self, old: u64) -> bool {
         let deadline = Instant::now() + LOOK_EVERY;
         while Instant::now() < deadline {
             tokio::time::sleep(CHANGE_LOOK_EVERY).await;
             let Some(status) = led(&self.broker).await.filter(changing) else {
                 continue;
             };
-            // The groups change one after the other, each in two steps of some messages.
-            tokio::time::sleep(self.rng.millis(0, CHANGE_TAKES_MS)).await;
+            // Most strikes are saved for when the vote moves: until then a learner is added.
+            let moves_vote = self.voter(&status) != Some(old);
+            if !moves_vote && !self.rng.chance(5) {
+                continue;
+            }
             let group = &status.groups[self.rng.place(status.groups.len())];
             let mut nodes = self.broker.nodes.iter();
             let led = nodes.find(|node| group.leader == Some(format!("{node:?}")));
             let Some(node) = led else { continue };
+            let Some(clock) = node.role().map(|role| role.clock) else {
+                continue;
+            };
+            // For a vote the leader's first step is to see whether the new node answers. The next takes two round trips.
+            for _ in 0..=u8::from(moves_vote) {
+                clock.next(STEP_EVERY).await;
+            }
+            let takes_ms = 4 * self.broker.plan.peer_delay_ms.max(1);
+            tokio::time::sleep(self.rng.millis(0, takes_ms)).await;
             let crash = if self.rng.chance(50) {
                 Crash::Killed
             } else {

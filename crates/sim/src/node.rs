@@ -11,7 +11,7 @@ use std::{
 };
 
 use halley_checker::history::Because;
-use halley_env::{Disk, Env, MemoryDisk, Rng as _};
+use halley_env::{Clock, Disk, Env, MemoryDisk, Rng as _};
 use halley_hub::{Hub, HubConfig};
 use halley_log::{ClusterAdmin, ClusterStatus, Publisher, ShardLog};
 use halley_replica::{Addresses, Bootstrap, DiskBounds, Replica, ReplicaConfig};
@@ -50,6 +50,7 @@ pub(crate) struct Role {
     pub(crate) sessions: Sessions,
     /// The process behind it.
     pub(crate) process: Arc<Process>,
+    pub(crate) clock: Arc<dyn Clock>,
 }
 
 impl Role {
@@ -59,6 +60,7 @@ impl Role {
         let publisher = Publisher::new(log, env.clone());
         Self {
             node,
+            clock: Arc::clone(&env.clock),
             sessions: Sessions::new(hub.clone(), publisher.clone(), env),
             hub,
             publisher,

@@ -8,7 +8,7 @@ use halley_checker::history::{Disk as Lost, Finding};
 use tokio::time::Instant;
 
 use super::{FOUND_WITHIN, Losing, led};
-use crate::{process::Crash, strikes};
+use crate::{node::ROOMY, process::Crash, strikes};
 
 /// A start that goes on for this long has been told to the cluster.
 const KNOWN_WITHIN: Duration = Duration::from_secs(3);
@@ -21,6 +21,8 @@ impl Losing {
             return false;
         };
         let copy = node.disk().copy();
+        // Whatever fills the disk now is gone by the time that the copy is put back.
+        copy.set_capacity(ROOMY);
         if self.rng.chance(50) {
             copy.power_cut(&self.rng);
         }
