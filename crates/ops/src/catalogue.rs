@@ -184,6 +184,8 @@ pub(crate) const TABLE: &[(&str, &[Metric])] = &[
             "1 while the disk is too full to take publishes"
         "halley_replica_disk_hangs" Gauge ""
             "1 while a write of the log has not ended for 5 s"
+        "halley_replica_too_slow" Gauge ""
+            "1 while this node's disk or network takes less than is published"
         "halley_replica_disks_set_aside_total" Counter ""
             "Starts that found a damaged disk, put it aside and began as a new node"
         "halley_replica_old_disk_total" Counter ""
@@ -248,6 +250,7 @@ Alerts, for every node:
 | `halley_members_heard < halley_members` for five minutes | one more loss may take the majority |
 | `halley_replica_disk_full == 1`, or little of `halley_disk_free_bytes` and `halley_disk_free_inodes` | the node takes no publishes, or soon will not |
 | `halley_replica_disk_hangs == 1` | the node stores nothing, and [may end](disks.md#hung) |
+| `halley_replica_too_slow == 1` for a minute | the node [does not keep up](disks.md#slow): its subscribers get events late |
 | median of `halley_wal_fsync_duration_seconds` above 0.1 s | the disk is slow, and every publish with it |
 | `halley_cursor_ahead_total` rises | a client sent a cursor beyond the newest event: history was lost, or the cursor was forged |
 | `halley_certificate_end_time_seconds - time()` below a week | clients, or other nodes, will refuse this one then: [replace the files](cluster.md#certificates) |

@@ -4,6 +4,7 @@
 //! does. A Raft core that ends, however it ends, ends the node.
 
 mod growth;
+mod holding;
 mod lanes;
 mod replacing;
 mod upkeep;
@@ -42,6 +43,7 @@ use crate::{
         machine::{GroupState, Machine, described},
         message::AppendedForm,
         network::Links,
+        unwritten::Unwritten,
     },
 };
 
@@ -93,6 +95,7 @@ pub(crate) struct Group {
     ticks: Ticks,
     growth: Mutex<growth::Growth>,
     lagging: Arc<Lagging>,
+    unwritten: Arc<Unwritten>,
     watcher: Mutex<Option<Task>>,
     pub(crate) machine: Arc<dyn Machine>,
 }
@@ -180,6 +183,7 @@ impl Group {
     ) -> Result<Arc<Self>, String> {
         let env = &ground.env;
         let log = GroupLog::new(ground.wal.clone(), id);
+        let unwritten = log.unwritten();
         let lagging = Lagging::new(ground.wal.clone(), id);
         let links = Links::new(
             ground.asker.clone(),
@@ -227,6 +231,7 @@ impl Group {
             ticks,
             growth: Mutex::default(),
             lagging,
+            unwritten,
             watcher: Mutex::new(Some(watcher)),
             machine,
         }))

@@ -25,6 +25,12 @@ pub(crate) const COMMIT_WAITS_MAX: Duration = Duration::from_millis(5);
 pub(crate) const PROPOSALS_BYTES_MAX: u64 = 8 * 1024 * 1024;
 /// What a waiting command is charged beyond its bytes.
 pub(crate) const PROPOSAL_OVERHEAD_BYTES: u64 = 256;
+/// Bytes of entries of one group that may wait for this node's disk; then it proposes and takes no more.
+pub(crate) const UNWRITTEN_BYTES_MAX: u64 = 16 * 1024 * 1024;
+/// What such an entry is charged beyond its bytes.
+pub(crate) const UNWRITTEN_OVERHEAD_BYTES: u64 = 256;
+/// How long a leader holds an entry back that Raft would refuse because the majority answers late.
+pub(crate) const MAJORITY_AWAITED_MAX: Duration = Duration::from_secs(1);
 /// Bytes of one message of a snapshot on its way.
 pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 512 * 1024;
 /// Bytes of entries kept behind a snapshot for followers that lag.
@@ -64,6 +70,8 @@ const _: () = assert!(PACK_PUBLISHES_WORTH <= PACK_PUBLISHES_MAX);
 const _: () = assert!(PACK_BYTES_MAX < READ_BYTES);
 const _: () = assert!(KEEP_EVERY.as_millis() * CALM_STEPS as u128 == TICK_EVERY.as_millis());
 const _: () = assert!(PROPOSALS_BYTES_MAX > (PACK_BYTES_MAX * IN_FLIGHT_MAX) as u64);
+// A disk that the majority waits for never holds entries back.
+const _: () = assert!(UNWRITTEN_BYTES_MAX > PROPOSALS_BYTES_MAX);
 /// How long one question to a leader may take.
 pub(crate) const ASK_MAX: Duration = Duration::from_secs(2);
 /// How long to wait before asking again where nobody answered.
@@ -87,6 +95,10 @@ pub(crate) const DISK_LATE_SECONDS: u64 = 3;
 pub(crate) const DISK_HANGS_SECONDS: u64 = 5;
 /// Once the others have gone on without it for so long, it ends.
 pub(crate) const DISK_AWAITED_SECONDS: u64 = 25;
+/// How often a node looks whether it keeps up with its shards.
+pub(crate) const KEEPING_UP_LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
+/// It is behind once it has lacked a committed entry for so many of these looks.
+pub(crate) const BEHIND_LOOKS: usize = 5;
 /// How often the spread of leaders is looked at.
 pub(crate) const SPREAD_EVERY: Duration = Duration::from_secs(5);
 /// After so many looks, one each [`FIND_EVERY`], a node with too few contacts leaves leading to others. Nodes do not all notice

@@ -23,6 +23,7 @@ mod retiring;
 mod routing;
 mod space;
 mod time;
+mod too_slow;
 mod watch;
 
 use std::{
@@ -120,6 +121,7 @@ pub(crate) struct Node {
     forming_said: Mutex<Duration>,
     clocks: time::Clocks,
     hung_disk: hung_disk::HungDisk,
+    too_slow: too_slow::TooSlow,
     reach: reach::Reach,
     contacts: contacts::Contacts,
     senders: gone::Senders,
@@ -179,6 +181,7 @@ impl Node {
             submitter: Submitter::new(asker.clone(), env.clone()),
             clocks: time::Clocks::new(),
             hung_disk: hung_disk::HungDisk::default(),
+            too_slow: too_slow::TooSlow::default(),
             reach: reach::Reach::default(),
             contacts: contacts::Contacts::default(),
             senders: gone::Senders::default(),

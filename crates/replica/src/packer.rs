@@ -268,6 +268,7 @@ impl Packer {
         let clock = Arc::clone(group.clock());
         let mut proposed = clock.monotonic();
         loop {
+            group.ready_for_entry().await;
             let packed = self.take();
             if packed.is_empty() {
                 self.wait(clock.as_ref(), proposed).await;

@@ -207,7 +207,7 @@ pub(crate) struct LaneHead {
     pub(crate) vote: Option<VoteForm>,
     #[prost(message, optional, tag = "6")]
     pub(crate) snapshot: Option<SnapshotForm>,
-    /// Of entries: an answer that says the same as the one before it may be left out.
+    /// Of entries: an answer may be left out that says the same as the one before it, or less than the next.
     #[prost(bool, tag = "7")]
     pub(crate) only_news: bool,
 }

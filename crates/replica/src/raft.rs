@@ -3,6 +3,7 @@
 //!
 //! Invariant: nothing of openraft's leaves this module and [`crate::group`].
 
+pub(crate) mod arriving;
 mod heartbeat;
 pub(crate) mod lagging;
 pub(crate) mod log;
@@ -14,6 +15,7 @@ mod replicating;
 mod runtime;
 mod told;
 mod unanswered;
+pub(crate) mod unwritten;
 
 use std::fmt;
 

@@ -11,7 +11,7 @@ use crate::{
     Stream, limits,
     question::LaneHead,
     raft::{
-        SnapshotMeta, Types, Vote,
+        SnapshotMeta, Types, Vote, arriving,
         machine::{away, described},
         message::{self, AppendForm, AppendedForm, VoteForm},
     },
@@ -34,6 +34,9 @@ impl Group {
             });
             std::future::ready(request)
         });
+        let only_news = head.only_news;
+        let (unwritten, clock) = (Arc::clone(&self.unwritten), Arc::clone(self.clock()));
+        let requests = arriving::for_raft(requests, only_news, unwritten, clock);
         let process = self.ground.asker.process();
         let machine = Arc::clone(&self.machine);
         let opening = async move {
@@ -42,7 +45,6 @@ impl Group {
                 .await
         };
         let answers = stream::once(opening).flatten();
-        let only_news = head.only_news;
         let answers = answers.scan(None, move |said, answer| {
             let form = answer.ok().map(AppendedForm::from);
             let form = form.map(|form| form.by(process, machine.is_read()));

@@ -47,6 +47,8 @@ pub(crate) struct Told {
     pub(crate) term: u64,
     pub(crate) newest: u64,
     pub(crate) committed: u64,
+    /// What a leader has said to be committed; this node may lack it.
+    pub(crate) committed_anywhere: u64,
     pub(crate) applied: u64,
 }
 
@@ -89,6 +91,7 @@ impl Group {
             term: metrics.current_term,
             newest: metrics.last_log_index.unwrap_or(0),
             committed: index(&metrics.local_committed),
+            committed_anywhere: index(&metrics.cluster_committed),
             applied: index(&metrics.last_applied),
         }
     }

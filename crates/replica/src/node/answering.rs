@@ -242,8 +242,8 @@ impl Node {
         self.is_fit_to_lead()
     }
 
-    /// The same, whomever it is in contact with: not while it hands its own over, is being replaced, has a wrong clock, or its disk
-    /// is full or late.
+    /// The same, whomever it is in contact with: not while it hands its own over, is being replaced, has a wrong clock, is too
+    /// slow, or its disk is full or late.
     ///
     /// # Errors
     /// Why it is not, for people.
@@ -256,6 +256,9 @@ impl Node {
         }
         if self.hung_disk.is_late() {
             return Err("this node waits for its disk".into());
+        }
+        if self.too_slow.is_so() {
+            return Err("this node is too slow".into());
         }
         if let Some(why) = self.noticed("clock") {
             return Err(why);

@@ -287,6 +287,7 @@ impl Node {
         self.spawn("reach", Arc::clone(&self).watch_reach());
         self.spawn("contacts", Arc::clone(&self).watch_contacts());
         self.spawn("hung-disk", Arc::clone(&self).watch_writes());
+        self.spawn("keeping-up", Arc::clone(&self).watch_keeping_up());
         self.spawn("gone-leaders", Arc::clone(&self).replace_the_gone());
         self.spawn("clock", Arc::clone(&self).watch_clock());
         self.spawn("first-level", Arc::clone(&self).finalize_new());

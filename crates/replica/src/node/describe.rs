@@ -49,8 +49,10 @@ impl Node {
         });
         let replaced = || "another node has its place".to_owned();
         let unreached = self.unreached().or_else(|| self.has_left().then(replaced));
-        let served = served && unreached.is_none();
-        let serving = unreached.map_or(serving, |why| {
+        let late = self.too_slow.behind();
+        let is_left_out = late.is_some() && self.too_slow.others_go_on();
+        let served = served && unreached.is_none() && !is_left_out;
+        let serving = unreached.map_or(late.unwrap_or(serving), |why| {
             format!("this node gets no new events: {why}")
         });
         // Where no replica has room, all of them still serve readers; but for one that may lack what others took before.

@@ -1,5 +1,5 @@
 //! A disk on which a write of the log neither ends nor fails. Raft does not notice: a leader goes on with its followers' disks
-//! and keeps all in memory, and a follower stands still.
+//! until too much waits for its own, and a follower stands still.
 //!
 //! Invariant: the node steps back, and later ends, only while the others say that they can go on without it. Nothing here waits
 //! for the disk.
@@ -87,7 +87,7 @@ impl Node {
     }
 
     /// Hands what it leads to one of `successors`. A group that waits for the disk may never answer, nor notice that it leads no more.
-    async fn hand_over_to(&self, successors: &BTreeSet<NodeId>) {
+    pub(super) async fn hand_over_to(&self, successors: &BTreeSet<NodeId>) {
         let groups = self.groups();
         let handing = groups
             .iter()

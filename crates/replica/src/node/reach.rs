@@ -244,7 +244,7 @@ impl Node {
         if !is_level {
             return Some("it has not caught up with the others yet".into());
         }
-        self.unreached()
+        self.unreached().or_else(|| self.too_slow.behind())
     }
 
     /// Which leaders do not reach this node, for people: it gets none of their events. No leader reaches an old copy of a disk.

@@ -6,6 +6,7 @@
 use std::{
     fmt, io,
     ops::{Bound, RangeBounds},
+    sync::Arc,
 };
 
 use bytes::Bytes;
@@ -19,6 +20,7 @@ use tokio::sync::oneshot;
 use super::{
     Entry, LogId, Types, Vote,
     message::{self, EntryForm, PlaceForm, VoteForm},
+    unwritten::Unwritten,
 };
 use crate::limits;
 
@@ -28,15 +30,11 @@ const COMMITTED: Slot = Slot(2);
 const DROPPED: Slot = Slot(3);
 
 /// One group's log. Clones read and write the same.
+#[derive(Clone)]
 pub(crate) struct GroupLog {
     wal: Wal,
     group: GroupId,
-}
-
-impl Clone for GroupLog {
-    fn clone(&self) -> Self {
-        Self::new(self.wal.clone(), self.group)
-    }
+    unwritten: Arc<Unwritten>,
 }
 
 impl fmt::Debug for GroupLog {
@@ -50,7 +48,16 @@ impl fmt::Debug for GroupLog {
 impl GroupLog {
     /// The log of `group` within `wal`.
     pub(crate) fn new(wal: Wal, group: GroupId) -> Self {
-        Self { wal, group }
+        Self {
+            wal,
+            group,
+            unwritten: Arc::default(),
+        }
+    }
+
+    /// What was appended to this log or a clone, and is not durable yet.
+    pub(crate) fn unwritten(&self) -> Arc<Unwritten> {
+        Arc::clone(&self.unwritten)
     }
 
     /// Place of the newest entry, kept or purged.
@@ -245,7 +252,12 @@ impl RaftLogStorage<Types> for GroupLog {
             callback.io_completed(Ok(()));
             return Ok(());
         };
-        let report = Box::new(move |result| callback.io_completed(result));
+        let cost = |entry: &Bytes| entry.len() as u64 + limits::UNWRITTEN_OVERHEAD_BYTES;
+        let counted = self.unwritten.count(encoded.iter().map(cost).sum());
+        let report = Box::new(move |result| {
+            drop(counted);
+            callback.io_completed(result);
+        });
         self.wal.append(self.group, first, encoded, report)
     }
 

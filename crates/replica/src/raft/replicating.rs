@@ -85,4 +85,4 @@ pub(super) fn together(
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

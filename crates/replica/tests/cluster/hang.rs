@@ -1,26 +1,40 @@
-//! A disk that hangs: work that may block is not begun until the disk goes on.
+//! A disk that hangs: work that may block is not begun until the disk goes on. Or one whose log takes long to sync.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use halley_env::{BoxFuture, InlineSpawn, Spawn, Step, Task, Worker};
 use tokio::sync::watch;
 
 /// The tasks of one place, and whether its disk hangs.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Hang(watch::Sender<bool>);
+pub(crate) struct Hang {
+    hangs: watch::Sender<bool>,
+    sync_ms: Arc<AtomicU64>,
+}
 
 impl Hang {
+    /// The log writes all that waits so long after the first of it came.
+    pub(crate) fn delay_syncs(&self, ms: u64) {
+        self.sync_ms.store(ms, Relaxed);
+    }
+
     pub(crate) fn set(&self, hangs: bool) {
-        self.0.send_replace(hangs);
+        self.hangs.send_replace(hangs);
     }
 
     fn is_set(&self) -> bool {
-        *self.0.borrow()
+        *self.hangs.borrow()
     }
 
     /// Does `work` once the disk goes on.
     fn later(&self, work: impl FnOnce() + Send + 'static) -> tokio::task::JoinHandle<()> {
-        let mut hangs = self.0.subscribe();
+        let mut hangs = self.hangs.subscribe();
         tokio::spawn(async move {
             if hangs.wait_for(|hangs| !hangs).await.is_ok() {
                 work();
@@ -42,9 +56,21 @@ impl Spawn for Hang {
                 step();
             }
         };
-        let begin = move || match hang.is_set() {
-            true => drop(hang.later(step.clone())),
-            false => step(),
+        let is_syncing = Arc::new(AtomicBool::new(false));
+        let begin = move || {
+            let delay = Duration::from_millis(hang.sync_ms.load(Relaxed));
+            if hang.is_set() {
+                drop(hang.later(step.clone()));
+            } else if name != "log" || delay.is_zero() {
+                step();
+            } else if !is_syncing.swap(true, Relaxed) {
+                let (is_syncing, step) = (Arc::clone(&is_syncing), step.clone());
+                tokio::spawn(async move {
+                    tokio::time::sleep(delay).await;
+                    is_syncing.store(false, Relaxed);
+                    step();
+                });
+            }
         };
         InlineSpawn.worker(name, Box::new(begin))
     }

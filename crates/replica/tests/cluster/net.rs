@@ -30,6 +30,8 @@ struct State {
     delay: Duration,
     /// To whom large messages take longer.
     slow: BTreeMap<String, Duration>,
+    /// Whether streams are sent on while their receiver does not read.
+    is_buffered: bool,
     /// Questions so far, by whom they were for.
     asked: BTreeMap<String, u64>,
     /// Snapshots on their way or gone so far, by whom they were for.
@@ -71,6 +73,11 @@ impl Net {
     pub(crate) fn refuse(&self, from: &str, to: &str) {
         self.state().refused.insert((from.into(), to.into()));
         self.changed.notify_waiters();
+    }
+
+    /// Streams that are opened from now on hold what is not read yet, as the windows of HTTP/2 do.
+    pub(crate) fn buffer(&self) {
+        self.state().is_buffered = true;
     }
 
     /// Each large message on a stream to `to` takes so long from now on, one after the other.
@@ -209,7 +216,12 @@ impl Peers for Cable {
                     Ok(message)
                 }
             });
-            let up = up.boxed();
+            let is_buffered = self.net.state().is_buffered;
+            let up = if is_buffered {
+                buffered(up.boxed())
+            } else {
+                up.boxed()
+            };
             let up = breaking(up, Arc::clone(&net), own.clone(), to.clone());
             let down = there.open(lane, up).then(late);
             let (way, end) = (Arc::clone(&self.net), to.clone());
@@ -225,6 +237,18 @@ impl Peers for Cable {
             !is_there && self.net.passes(&self.own, &to) && self.net.passes(&to, &self.own)
         })
     }
+}
+
+/// `stream`, read ahead until what is returned is dropped.
+fn buffered(stream: Stream) -> Stream {
+    let (ahead, mut buffer) = tokio::sync::mpsc::unbounded_channel();
+    tokio::spawn(async move {
+        let messages = stream.take_until(ahead.closed());
+        messages
+            .for_each(async |message| drop(ahead.send(message)))
+            .await;
+    });
+    futures_util::stream::poll_fn(move |context| buffer.poll_recv(context)).boxed()
 }
 
 /// `stream` until the way between `a` and `b` breaks.

@@ -12,7 +12,7 @@ fn place(index: u64) -> LogId {
 }
 
 /// Behind entry `prev`, with `entries` new ones, when all through `commit` are committed.
-fn request(prev: u64, entries: u64, commit: u64) -> Request {
+pub(in crate::raft) fn request(prev: u64, entries: u64, commit: u64) -> Request {
     let entry = |index| Entry {
         log_id: place(index),
         payload: EntryPayload::Blank,

@@ -1,0 +1,59 @@
+//! When a leader holds its next entry back: for its own disk, or for its followers'.
+//!
+//! Invariant: nothing is held back by a node that knows that it does not lead.
+
+use std::time::Duration;
+
+use openraft::{Instant as _, async_runtime::WatchReceiver as _};
+
+use super::Group;
+use crate::limits;
+
+impl Group {
+    /// Completes once an entry should be proposed. Cancel-safe.
+    pub(crate) async fn ready_for_entry(&self) {
+        if !self.leads() || !(self.unwritten.is_full() || self.wait_for_majority().is_some()) {
+            return;
+        }
+        let ready = async {
+            self.unwritten.room().await;
+            self.majority_heard().await;
+        };
+        tokio::select! {
+            biased;
+            () = ready => {}
+            _ = self.leader_changed(Some(self.ground.me)) => {}
+        }
+    }
+
+    /// Whether this node's disk has held entries back since the last call.
+    pub(crate) fn has_waited_for_disk(&self) -> bool {
+        self.unwritten.was_full()
+    }
+
+    async fn majority_heard(&self) {
+        let mut metrics = self.raft.metrics();
+        while let Some(left) = self.wait_for_majority() {
+            tokio::select! {
+                biased;
+                Ok(()) = metrics.changed() => {}
+                () = self.clock().sleep(left) => return,
+            }
+        }
+    }
+
+    /// How much longer the majority's next answer is waited for, if it is late.
+    ///
+    /// Raft refuses entries once the majority has answered nothing that was sent within `election_max`, and followers answer
+    /// behind their syncs. Refused publishes come again in any order, which slows their streams down for long.
+    fn wait_for_majority(&self) -> Option<Duration> {
+        let heard = self.raft.metrics().borrow_watched().last_quorum_acked;
+        let silence = heard?.elapsed();
+        let refused_after = self.ground.timing.election_max;
+        // The entry takes a moment to get there.
+        if silence < refused_after * 7 / 8 || self.known_voters().len() <= 1 {
+            return None;
+        }
+        (refused_after + limits::MAJORITY_AWAITED_MAX).checked_sub(silence)
+    }
+}

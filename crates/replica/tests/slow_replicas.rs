@@ -1,0 +1,139 @@
+//! Replicas whose disks or lines work, but slowly.
+
+mod cluster;
+
+use std::time::Duration;
+
+use cluster::Cluster;
+use futures_util::future::join_all;
+use halley_log::ShardLog as _;
+use tokio::time::{Instant, sleep};
+
+const MIB: usize = 1024 * 1024;
+/// Bytes of a large event.
+const LARGE: usize = MIB / 16;
+
+fn seconds(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}
+
+/// Publishes events of so many bytes at `node`, one after the other, for so long; how many.
+async fn publish_for(cluster: &Cluster, node: usize, bytes: usize, time: Duration) -> u64 {
+    let (ends, mut count) = (Instant::now() + time, 0);
+    while Instant::now() < ends {
+        cluster.publish(node, bytes).await;
+        count += 1;
+    }
+    count
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_whose_syncs_take_long_keeps_up_with_many_small_entries() {
+    let mut cluster = Cluster::new(3, 90);
+    cluster.shards = 1;
+    cluster.net.buffer();
+    cluster.start_all().await;
+    cluster.served(0).await;
+    let leader = cluster.leader().await;
+    let slow = (leader + 1) % 3;
+    cluster.places[slow].hang.delay_syncs(500);
+    let each_second = publish_for(&cluster, leader, 10, seconds(10)).await / 10;
+    let lacks = cluster.lacks(leader, slow).await;
+    assert!(
+        lacks <= each_second * 3 / 2,
+        "{lacks} at {each_second} a second"
+    );
+    assert!(cluster.is_ready(slow));
+}
+
+#[tokio::test(start_paused = true)]
+async fn publishes_keep_their_order_where_syncs_take_longer_than_an_election() {
+    let cluster = Cluster::three(91).await;
+    for place in &cluster.places {
+        place.hang.delay_syncs(500);
+    }
+    let term = cluster.term().await;
+    for node in 0..3 {
+        let publishes = (0..600).map(async |number| {
+            sleep(Duration::from_millis(5 * number)).await;
+            cluster.publish(node, 10).await
+        });
+        let offsets = join_all(publishes).await;
+        assert!(offsets.is_sorted(), "{offsets:?}");
+    }
+    assert_eq!(cluster.term().await, term);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_holds_publishers_back_before_its_memory_fills_with_what_its_disk_lacks() {
+    let cluster = Cluster::three(92).await;
+    let leader = cluster.leader().await;
+    // So nobody can take over.
+    let [one, other] = [1, 2].map(|step| cluster.address((leader + step) % 3));
+    cluster.net.cut(&one, &other);
+    sleep(seconds(15)).await;
+    cluster.places[leader].hang.set(true);
+    let mut stored = 0;
+    while let Ok(offset) = cluster.publish_to(leader, "/a", LARGE).await {
+        stored = offset;
+        assert!(stored <= (17 * MIB / LARGE) as u64);
+    }
+    assert!(stored >= (15 * MIB / LARGE) as u64, "{stored}");
+
+    cluster.places[leader].hang.set(false);
+    assert_eq!(cluster.publish(leader, LARGE).await, stored + 1);
+    cluster.assert_nobody_ended();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_whose_disk_takes_less_than_is_published_hands_over() {
+    let cluster = Cluster::three(93).await;
+    let slow = cluster.leader().await;
+    let other = (slow + 1) % 3;
+    // Too short to be taken for a disk that hangs.
+    cluster.places[slow].hang.delay_syncs(2_000);
+    let publishers = (0..2).map(|_| publish_for(&cluster, other, LARGE, seconds(6)));
+    join_all(publishers).await;
+    let (leader, _) = cluster.leaders(other).await.swap_remove(1);
+    assert_ne!(leader, cluster.places[slow].name);
+
+    cluster.places[slow].hang.delay_syncs(0);
+    cluster.served(slow).await;
+    cluster.assert_nobody_ended();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_stays_behind_says_so_and_is_unready_until_it_has_caught_up() {
+    let cluster = Cluster::three(94).await;
+    let leader = cluster.leader().await;
+    let slow = (leader + 1) % 3;
+    cluster.net.slow_down(&cluster.address(slow), seconds(2));
+    publish_for(&cluster, leader, 2_000, seconds(3)).await;
+    assert_eq!(
+        cluster.replica(slow).lag(),
+        None,
+        "a few seconds are allowed"
+    );
+    publish_for(&cluster, leader, 2_000, seconds(6)).await;
+    let lag = cluster.replica(slow).lag();
+    assert!(lag.is_some_and(|why| why.contains("shard 0")));
+    assert!((0..3).all(|node| cluster.is_ready(node) == (node != slow)));
+
+    cluster.net.heal();
+    cluster.served(slow).await;
+    assert_eq!(cluster.replica(slow).lag(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_is_behind_is_ready_where_the_others_need_it() {
+    let mut cluster = Cluster::three(95).await;
+    let leader = cluster.leader().await;
+    let slow = (leader + 1) % 3;
+    cluster.net.slow_down(&cluster.address(slow), seconds(2));
+    publish_for(&cluster, leader, 2_000, seconds(9)).await;
+    assert!(!cluster.is_ready(slow));
+    cluster.cut_power((leader + 2) % 3).await;
+    sleep(seconds(6)).await;
+    assert!(cluster.replica(slow).lag().is_some());
+    assert!(cluster.is_ready(slow));
+}
