@@ -26,6 +26,8 @@ pub const TICK_EVERY: Duration = Duration::from_secs(1);
 pub const ROUTE_HOPS_MAX: u32 = 3;
 /// How long one attempt of a submission may take, so that a silent node leaves time for another.
 pub const ATTEMPT_MAX: Duration = Duration::from_secs(2);
+/// It doubles up to this where attempts run out at a node that is there: a slow shard would else be sent the same for ever.
+pub const LONG_ATTEMPT_MAX: Duration = Duration::from_secs(8);
 /// First bound of the jittered back-off; doubles with every attempt.
 pub const BACKOFF_FIRST: Duration = Duration::from_millis(10);
 /// Last bound of the jittered back-off of a submission or a reading.

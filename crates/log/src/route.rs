@@ -60,6 +60,9 @@ pub struct Route {
     tried: usize,
     hops: u32,
     ends: Duration,
+    /// How long an attempt may take, and when the last one began.
+    patience: Duration,
+    began: Duration,
     backoff: Backoff,
     /// An attempt may have been stored.
     may_be_stored: bool,
@@ -105,6 +108,8 @@ impl Route {
             tried: 0,
             hops: 0,
             ends: now.saturating_add(deadline),
+            patience: limits::ATTEMPT_MAX,
+            began: now,
             backoff: Backoff::new(limits::BACKOFF_LAST),
             may_be_stored: false,
             round: Round::default(),
@@ -128,9 +133,18 @@ impl Route {
             return Action::SleepUntil(until.min(self.ends));
         }
         self.next = Next::Try;
+        self.began = now;
         Action::Try {
             target: self.target,
-            patience: left.min(limits::ATTEMPT_MAX),
+            patience: left.min(self.patience),
+        }
+    }
+
+    /// Gives further attempts longer if the last one, which has ended `now` at a target that is there, ran out of time.
+    pub fn note_wait(&mut self, now: Duration) {
+        // A target that is told the time left may answer a little before.
+        if now >= self.began + self.patience * 7 / 8 {
+            self.patience = (self.patience * 2).min(limits::LONG_ATTEMPT_MAX);
         }
     }
 
@@ -200,7 +214,10 @@ impl Route {
 
     fn failed(&mut self, error: LogError, now: Duration, rng: &dyn Rng) {
         match error {
-            LogError::UnknownOutcome => self.may_be_stored = true,
+            LogError::UnknownOutcome => {
+                self.may_be_stored = true;
+                self.note_wait(now);
+            }
             // The same bytes are refused everywhere (unless an attempt went to a newer node).
             LogError::Unreadable(_) if !self.may_be_stored => {
                 self.next = Next::Done(Err(error));

@@ -185,7 +185,7 @@ pub(crate) const TABLE: &[(&str, &[Metric])] = &[
         "halley_replica_disk_hangs" Gauge ""
             "1 while a write of the log has not ended for 5 s"
         "halley_replica_too_slow" Gauge ""
-            "1 while this node's disk or network takes less than is published"
+            "1 while this node is 5 s behind the others, or its disk takes less than is published"
         "halley_replica_disks_set_aside_total" Counter ""
             "Starts that found a damaged disk, put it aside and began as a new node"
         "halley_replica_old_disk_total" Counter ""

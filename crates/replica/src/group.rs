@@ -23,7 +23,8 @@ use bytes::Bytes;
 use halley_env::{Clock, Env, Task};
 use halley_store::{GroupId, Snapshots, Wal};
 use openraft::{
-    Config, EmptyNode, Raft, ReadPolicy, ServerState, SnapshotPolicy, StepDownPolicy,
+    Config, EmptyNode, LinearizerOption, Raft, ReadPolicy, ServerState, SnapshotPolicy,
+    StepDownPolicy,
     async_runtime::WatchReceiver as _,
     errors::{ClientWriteError, RaftError},
     raft::{AppendEntriesRequest, ClientWriteResult, StreamAppendResult, TransferLeaderRequest},
@@ -351,7 +352,10 @@ impl Group {
 
     /// Completes once this node has applied all that was committed when the call began, if it leads (ReadIndex).
     pub(crate) async fn read_index(&self) -> Result<(), Unanswered> {
-        let reading = self.raft.ensure_linearizable(ReadPolicy::ReadIndex);
+        // Followers answer behind their syncs.
+        let within = self.ground.timing.election_max + limits::MAJORITY_AWAITED_MAX;
+        let policy = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(within);
+        let reading = self.raft.ensure_linearizable(policy);
         match self.within(reading).await {
             Ok(_) => Ok(()),
             Err(RaftError::APIError(openraft::errors::LinearizableReadError::ForwardToLeader(

@@ -29,7 +29,7 @@ pub(crate) const PROPOSAL_OVERHEAD_BYTES: u64 = 256;
 pub(crate) const UNWRITTEN_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// What such an entry is charged beyond its bytes.
 pub(crate) const UNWRITTEN_OVERHEAD_BYTES: u64 = 256;
-/// How long a leader holds an entry back that Raft would refuse because the majority answers late.
+/// How much longer than Raft a leader waits for the majority's answer before it refuses entries and reads.
 pub(crate) const MAJORITY_AWAITED_MAX: Duration = Duration::from_secs(1);
 /// Bytes of one message of a snapshot on its way.
 pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 512 * 1024;
@@ -65,6 +65,8 @@ pub(crate) const SNAPSHOT_LATE_BYTES: u64 = 48 * 1024 * 1024;
 pub(crate) const SNAPSHOT_AGAIN: Duration = Duration::from_secs(2);
 /// How long a follower may leave an append unanswered before the stream is given up.
 pub(crate) const APPEND_ANSWER_MAX: Duration = Duration::from_secs(3);
+/// How long a voter may take to answer a candidate: it syncs its vote first.
+pub(crate) const VOTE_ANSWER_MAX: Duration = APPEND_ANSWER_MAX;
 
 const _: () = assert!(PACK_PUBLISHES_WORTH <= PACK_PUBLISHES_MAX);
 const _: () = assert!(PACK_BYTES_MAX < READ_BYTES);

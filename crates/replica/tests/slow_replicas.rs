@@ -7,6 +7,7 @@ use std::time::Duration;
 use cluster::Cluster;
 use futures_util::future::join_all;
 use halley_log::ShardLog as _;
+use halley_shard::ShardCount;
 use tokio::time::{Instant, sleep};
 
 const MIB: usize = 1024 * 1024;
@@ -92,10 +93,13 @@ async fn a_leader_whose_disk_takes_less_than_is_published_hands_over() {
     let other = (slow + 1) % 3;
     // Too short to be taken for a disk that hangs.
     cluster.places[slow].hang.delay_syncs(2_000);
-    let publishers = (0..2).map(|_| publish_for(&cluster, other, LARGE, seconds(6)));
+    let publishers = [slow, other].map(|node| publish_for(&cluster, node, LARGE, seconds(6)));
     join_all(publishers).await;
     let (leader, _) = cluster.leaders(other).await.swap_remove(1);
-    assert_ne!(leader, cluster.places[slow].name);
+    assert!(!leader.is_empty() && leader != cluster.places[slow].name);
+    let status = cluster.replica(slow).admin().status(seconds(5)).await;
+    let notices = status.expect("it has a cluster").notices.join("\n");
+    assert!(notices.contains("its disk takes less"), "{notices}");
 
     cluster.places[slow].hang.delay_syncs(0);
     cluster.served(slow).await;
@@ -136,4 +140,51 @@ async fn a_follower_that_is_behind_is_ready_where_the_others_need_it() {
     sleep(seconds(6)).await;
     assert!(cluster.replica(slow).lag().is_some());
     assert!(cluster.is_ready(slow));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_is_elected_where_a_vote_takes_longer_to_sync_than_an_election_lasts() {
+    for seed in cluster::seeds(100..103) {
+        for syncs_ms in [[0, 300], [300, 0], [300, 300], [0, 2_000], [900, 600]] {
+            let mut cluster = Cluster::three(seed).await;
+            let leader = cluster.leader().await;
+            let others = [1, 2].map(|step| (leader + step) % 3);
+            for (other, ms) in others.into_iter().zip(syncs_ms) {
+                cluster.places[other].hang.delay_syncs(ms);
+            }
+            cluster.cut_power(leader).await;
+            let began = Instant::now();
+            while cluster.publish_to(others[0], "/a", 10).await.is_err() {
+                assert!(began.elapsed() < seconds(20), "seed {seed}, {syncs_ms:?}");
+            }
+            for other in others {
+                cluster.cut_power(other).await;
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restarted_replica_serves_while_others_publish_to_disks_whose_syncs_take_long() {
+    let mut cluster = Cluster::three(96).await;
+    let leader = cluster.leader().await;
+    let restarted = (leader + 1) % 3;
+    cluster.stop(restarted).await;
+    for place in &cluster.places {
+        place.hang.delay_syncs(400);
+    }
+    cluster.start(restarted).await;
+    let publishers = (0..4).map(|_| publish_for(&cluster, leader, 10, seconds(100)));
+    let reading = async {
+        cluster.served(restarted).await;
+        let shard = ShardCount::new(1).expect("a count").shard_of(0);
+        for node in (0..3).cycle().take(30) {
+            let head = cluster.replica(node).barrier(shard, seconds(1)).await;
+            head.expect("the leader's head");
+        }
+    };
+    tokio::select! {
+        _ = join_all(publishers) => panic!("reading waits until nobody publishes"),
+        () = reading => {}
+    }
 }

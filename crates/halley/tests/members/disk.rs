@@ -1,5 +1,5 @@
 //! A disk that is full, has no inodes left, or fails: proposals stop before the log does, leadership moves, and the node comes
-//! back; by itself, but for a disk that fails or hangs for long, which must end it.
+//! back; by itself, but for a disk that fails or hangs for long, which must end it. Slow disks stop nothing.
 
 use std::{fs, time::Duration};
 
@@ -50,6 +50,27 @@ fn a_node_whose_disk_hangs_steps_back_and_ends() {
         let exit = until("the end of the node", async || node.last_exit()).await;
         assert_eq!(exit.code, Some(INTERNAL), "{exit:?}");
         node.delay_syncs(0).expect("it is told");
+        node.start().expect("it starts");
+        goes_on(&world).await;
+        clients.judge().await;
+    });
+}
+
+#[test]
+fn nodes_whose_syncs_take_longer_than_an_election_replace_their_leader() {
+    let name = "disk::nodes_whose_syncs_take_longer_than_an_election_replace_their_leader";
+    world::test(name, 0, &[], async |world: World| {
+        world::start(&world).await;
+        let clients = world::clients(&world);
+        let (node, others) = world.replicas().split_first().expect("three");
+        let delay = |ms| (others.iter()).try_for_each(|other| other.delay_syncs(ms));
+        let it_leads = |status: &_| leads(status).then_some(());
+        sees_of(&others[0], "n1 leads something", it_leads).await;
+        delay(400).expect("they are told");
+        node.kill();
+        sees_of(&others[0], "n1 leads nothing", others_lead).await;
+        clients.more(20).await;
+        delay(0).expect("they are told");
         node.start().expect("it starts");
         goes_on(&world).await;
         clients.judge().await;
@@ -122,11 +143,7 @@ async fn leads_until(world: &World, clients: &Clients, why: &[&str], strike: imp
         (status == 503 && told).then_some(())
     })
     .await;
-    let nothing = |status: &halley_client::ClusterStatus| {
-        let all_are_led = status.groups.iter().all(|group| group.leader.is_some());
-        (all_are_led && !leads(status)).then_some(())
-    };
-    sees_of(other, "n1 leads nothing", nothing).await;
+    sees_of(other, "n1 leads nothing", others_lead).await;
     clients.more(100).await;
     let still = sees_of(other, "the cluster", |status| Some(leads(status)));
     assert!(!still.await, "n1 leads though {why:?}");
@@ -137,6 +154,11 @@ async fn goes_on(world: &World) {
     let ready = node.until_ready(Duration::from_secs(60)).await;
     ready.expect("there is room again");
     sees_of(node, "peace", calm).await;
+}
+
+fn others_lead(status: &halley_client::ClusterStatus) -> Option<()> {
+    let all_are_led = status.groups.iter().all(|group| group.leader.is_some());
+    (all_are_led && !leads(status)).then_some(())
 }
 
 fn leads(status: &halley_client::ClusterStatus) -> bool {

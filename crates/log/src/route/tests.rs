@@ -199,3 +199,23 @@ fn stamps_rise_under_one_producer_for_each_shard() {
     assert_ne!(first.producer, other.producer);
     assert_eq!((first.previous, first.origin), (None, Origin::Node));
 }
+
+#[test]
+fn attempts_get_longer_only_where_a_target_says_that_time_ran_out() {
+    let seconds_given = |outcome: Outcome, runs_out: bool| {
+        let mut now = Duration::ZERO;
+        let mut route = Route::new(SHARD, 9, Target(0), now, Duration::from_secs(25));
+        [(); 5].map(|()| {
+            let Action::Try { patience, .. } = route.action(now) else {
+                panic!("there are more targets");
+            };
+            now += patience * u32::from(runs_out);
+            route.outcome(outcome.clone(), now, &Zero);
+            patience.as_secs()
+        })
+    };
+    let unknown = || Outcome::Failed(LogError::UnknownOutcome);
+    assert_eq!(seconds_given(unknown(), true), [2, 4, 8, 8, 3]);
+    assert_eq!(seconds_given(unknown(), false), [2; 5]);
+    assert_eq!(seconds_given(Outcome::NoAnswer, true), [2; 5]);
+}

@@ -93,12 +93,7 @@ impl Node {
         let ends = clock.monotonic().saturating_add(deadline);
         let shard = self.formed_shard(id, deadline).await?;
         let targets = self.targets(&shard);
-        let place = |node: NodeId| {
-            targets
-                .iter()
-                .position(|target| *target == node)
-                .map(Target)
-        };
+        let place = |node: NodeId| targets.iter().position(|it| *it == node).map(Target);
         let mut known = shard.group.leader();
         let first = |known: Option<NodeId>| {
             let first = known.and_then(place).or_else(|| place(self.me()));
@@ -143,6 +138,8 @@ impl Node {
                     if newer.is_some() {
                         known = newer;
                         tried.clear();
+                    } else if self.answering_nodes().contains(&to.0) {
+                        route.note_wait(clock.monotonic());
                     }
                     if let Some(target) = newer.and_then(place) {
                         route.lead(target);

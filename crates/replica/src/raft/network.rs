@@ -7,7 +7,7 @@ use std::{
     collections::BTreeMap,
     io,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
@@ -61,6 +61,8 @@ pub(crate) struct Links {
     spawn: Arc<dyn Spawn>,
     /// By follower.
     readers: BTreeMap<u64, Arc<Readers>>,
+    /// By voter.
+    voting: BTreeMap<u64, Arc<Voting>>,
 }
 
 impl Links {
@@ -80,6 +82,7 @@ impl Links {
             clock,
             spawn,
             readers: BTreeMap::new(),
+            voting: BTreeMap::new(),
         }
     }
 }
@@ -97,6 +100,7 @@ impl RaftNetworkFactory<Types> for Links {
             clock: Arc::clone(&self.clock),
             spawn: Arc::clone(&self.spawn),
             readers: Arc::clone(self.readers.entry(target).or_default()),
+            voting: Arc::clone(self.voting.entry(target).or_default()),
             heartbeats: Mutex::default(),
         }
     }
@@ -114,10 +118,13 @@ pub(crate) struct Link {
     spawn: Arc<dyn Spawn>,
     /// Whether anybody reads there; heartbeats have a way of their own, and tell it too.
     readers: Arc<Readers>,
+    voting: Arc<Voting>,
     /// Open once this way has had a heartbeat.
     heartbeats: Mutex<Option<Heartbeats>>,
 }
 
+/// Alive while the newest request for a peer's vote waits for its answer.
+type Voting = Mutex<Weak<()>>;
 type Rpc<T> = Result<T, RPCError<Types>>;
 type Appended = Result<StreamAppendResult<Types>, RPCError<Types>>;
 
@@ -128,9 +135,16 @@ fn rpc_error(error: &PeerError) -> RPCError<Types> {
 
 impl Link {
     async fn ask(&self, ask: Ask, option: &RPCOption) -> Rpc<Say> {
-        let deadline = option.hard_ttl().max(limits::ASK_MIN);
+        let deadline = option.hard_ttl().max(match ask {
+            Ask::Vote(_) => limits::VOTE_ANSWER_MAX,
+            _ => limits::ASK_MIN,
+        });
         let asked = self.asker.ask(self.target, self.group.0, ask, deadline);
         asked.await.map_err(|error| rpc_error(&error))
+    }
+
+    fn voting(&self) -> MutexGuard<'_, Weak<()>> {
+        self.voting.lock().expect("nobody panics holding it")
     }
 
     fn note(&self, form: &AppendedForm) {
@@ -424,6 +438,8 @@ impl RaftNetworkV2<Types> for Link {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<Types>> {
+        let awaited = Arc::new(());
+        *self.voting() = Arc::downgrade(&awaited);
         match self.ask(Ask::Vote((&request).into()), &option).await? {
             Say::Voted(form) => Ok(form.into()),
             _ => self.unexpected(),
@@ -435,6 +451,10 @@ impl RaftNetworkV2<Types> for Link {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<Types>> {
+        // Its yes would begin the next election, and void the vote that it is syncing for this one.
+        if self.voting().strong_count() > 0 {
+            return Err(NetworkError::from_string("its vote is still waited for").into());
+        }
         match self.ask(Ask::PreVote((&request).into()), &option).await? {
             Say::Voted(form) => Ok(form.into()),
             _ => self.unexpected(),

@@ -22,6 +22,7 @@ use openraft_rt::deterministic_rng::DeterministicRng;
 use openraft_rt_tokio::TokioRuntime;
 
 use super::ordered_watch::OrderedWatch;
+use crate::limits;
 
 type Seeded = DeterministicRng<TokioRuntime>;
 type Instant = <Seeded as AsyncRuntime>::Instant;
@@ -45,6 +46,8 @@ pub(crate) struct Ticks {
     every: Duration,
     /// Nobody is missed for so long after he was heard; and an answer may take as long.
     quiet: Duration,
+    /// How long Raft would wait for a vote.
+    election_min: Duration,
     /// When a leader was heard last, in milliseconds since the origin.
     heard_ms: Arc<AtomicU64>,
 }
@@ -57,6 +60,7 @@ impl Ticks {
             every: heartbeat / 2,
             // Whoever is made the leader meanwhile is to send a heartbeat in time.
             quiet: election_min.saturating_sub(heartbeat),
+            election_min,
             heard_ms: Arc::default(),
         }
     }
@@ -71,6 +75,17 @@ impl Ticks {
     pub(crate) fn silence(&self) -> Duration {
         let heard = Duration::from_millis(self.heard_ms.load(Relaxed));
         (Instant::now() - self.origin).saturating_sub(heard)
+    }
+
+    /// How long an answer is waited for that Raft would give `duration`.
+    fn patience(&self, duration: Duration) -> Duration {
+        if duration == self.election_min {
+            // A vote is synced before it is given: a slow disk's would never count. The network has its own deadlines.
+            return duration.max(limits::VOTE_ANSWER_MAX);
+        }
+        // Raft waits for the answer to a heartbeat until the next one is due. From a distant site it comes later, and without
+        // any a leader would soon take no proposal.
+        duration.max(self.quiet)
     }
 
     /// The first of the moments at which something may be due, and that is not before `moment`.
@@ -149,10 +164,8 @@ impl AsyncRuntime for Runtime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        // Raft waits for the answer to a heartbeat until the next one is due. From a distant site it comes later, and without
-        // any a leader would soon take no proposal.
-        let patience = TICKS.try_with(|ticks| ticks.quiet).unwrap_or_default();
-        Seeded::timeout(duration.max(patience), future)
+        let patience = TICKS.try_with(|ticks| ticks.patience(duration));
+        Seeded::timeout(patience.unwrap_or(duration), future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
