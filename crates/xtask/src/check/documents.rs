@@ -82,14 +82,14 @@ fn dependencies() -> anyhow::Result<Vec<String>> {
         .collect())
 }
 
-/// Every numbered guarantee names tests, and they exist.
+/// Every guarantee has a number of its own and names tests, and they exist.
 fn guarantees() -> anyhow::Result<Vec<String>> {
     let text = fs::read_to_string("docs/guarantees.md").context("docs/guarantees.md")?;
     let mut code = String::new();
     for path in files(".rs")? {
         code.push_str(&fs::read_to_string(path)?);
     }
-    let mut wrong = Vec::new();
+    let (mut wrong, mut numbers) = (Vec::new(), BTreeSet::new());
     for line in text.lines().filter(|line| line.starts_with("| G")) {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
         let [_, number, _, tests, _] = cells[..] else {
@@ -98,6 +98,9 @@ fn guarantees() -> anyhow::Result<Vec<String>> {
             ));
             continue;
         };
+        if !numbers.insert(number) {
+            wrong.push(format!("guarantees.md: two guarantees are {number}"));
+        }
         let named: Vec<&str> = tests.split('`').skip(1).step_by(2).collect();
         if named.is_empty() {
             wrong.push(format!("guarantees.md: {number} names no test"));
