@@ -63,10 +63,12 @@ impl Node {
 
     pub(super) async fn greet(self: Arc<Self>, address: String, hello: Hello) {
         let ask = Ask::Greet(hello.encode());
-        let asked = self
-            .asker
-            .ask_at(&address, 0, 0, ask, limits::GREET_MAX)
-            .await;
+        let within = match self.meta() {
+            // It may wait behind entries on a full line.
+            Some(_) => limits::HEARD_WITHIN,
+            None => limits::GREET_MAX,
+        };
+        let asked = self.asker.ask_at(&address, 0, 0, ask, within).await;
         let said = match asked {
             Ok(said) => said,
             Err(error) => return self.not_reached(&address, &error),
