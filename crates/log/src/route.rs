@@ -60,9 +60,10 @@ pub struct Route {
     tried: usize,
     hops: u32,
     ends: Duration,
-    /// How long an attempt may take, and when the last one began.
-    patience: Duration,
-    began: Duration,
+    /// The last attempt's target, and when it began.
+    attempt: (Target, Duration),
+    /// How long an attempt may take at the targets where one ran out of time.
+    longer: BTreeMap<usize, Duration>,
     backoff: Backoff,
     /// An attempt may have been stored.
     may_be_stored: bool,
@@ -108,8 +109,8 @@ impl Route {
             tried: 0,
             hops: 0,
             ends: now.saturating_add(deadline),
-            patience: limits::ATTEMPT_MAX,
-            began: now,
+            attempt: (first, now),
+            longer: BTreeMap::new(),
             backoff: Backoff::new(limits::BACKOFF_LAST),
             may_be_stored: false,
             round: Round::default(),
@@ -133,18 +134,25 @@ impl Route {
             return Action::SleepUntil(until.min(self.ends));
         }
         self.next = Next::Try;
-        self.began = now;
+        self.attempt = (self.target, now);
         Action::Try {
             target: self.target,
-            patience: left.min(self.patience),
+            patience: left.min(self.patience(self.target)),
         }
     }
 
-    /// Gives further attempts longer if the last one, which has ended `now` at a target that is there, ran out of time.
+    fn patience(&self, target: Target) -> Duration {
+        *self.longer.get(&target.0).unwrap_or(&limits::ATTEMPT_MAX)
+    }
+
+    /// The last attempt has ended `now` at a target that is there. If it ran out of time, the next one there has longer.
     pub fn note_wait(&mut self, now: Duration) {
+        let (target, began) = self.attempt;
+        let given = self.patience(target);
         // A target that is told the time left may answer a little before.
-        if now >= self.began + self.patience * 7 / 8 {
-            self.patience = (self.patience * 2).min(limits::LONG_ATTEMPT_MAX);
+        if now >= began + given * 7 / 8 {
+            let longer = (given * 2).min(limits::LONG_ATTEMPT_MAX);
+            self.longer.insert(target.0, longer);
         }
     }
 

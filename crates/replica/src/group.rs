@@ -191,6 +191,7 @@ impl Group {
             id,
             more,
             Arc::clone(&lagging),
+            log.voting(),
             Arc::clone(&env.clock),
             Arc::clone(&env.spawn),
         );
@@ -353,7 +354,7 @@ impl Group {
     /// Completes once this node has applied all that was committed when the call began, if it leads (ReadIndex).
     pub(crate) async fn read_index(&self) -> Result<(), Unanswered> {
         // Followers answer behind their syncs.
-        let within = self.ground.timing.election_max + limits::MAJORITY_AWAITED_MAX;
+        let within = self.ground.timing.election_max.max(limits::ASK_MAX);
         let policy = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(within);
         let reading = self.raft.ensure_linearizable(policy);
         match self.within(reading).await {

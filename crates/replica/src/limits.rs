@@ -29,7 +29,7 @@ pub(crate) const PROPOSAL_OVERHEAD_BYTES: u64 = 256;
 pub(crate) const UNWRITTEN_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// What such an entry is charged beyond its bytes.
 pub(crate) const UNWRITTEN_OVERHEAD_BYTES: u64 = 256;
-/// How much longer than Raft a leader waits for the majority's answer before it refuses entries and reads.
+/// How much longer than Raft a leader waits for the majority's answer before it refuses entries.
 pub(crate) const MAJORITY_AWAITED_MAX: Duration = Duration::from_secs(1);
 /// Bytes of one message of a snapshot on its way.
 pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 512 * 1024;
@@ -132,7 +132,7 @@ pub(crate) const CACHE_BYTES: usize = 8 * 1024 * 1024;
 pub(crate) const FORM_EVERY: Duration = Duration::from_millis(50);
 /// How often the log says again what a cluster waits for that has not begun.
 pub(crate) const FORMING_SAID_EVERY: Duration = Duration::from_secs(60);
-/// How long a greeting may take.
+/// How long a greeting may take while a cluster forms.
 pub(crate) const GREET_MAX: Duration = Duration::from_secs(1);
 /// How long one try of opening a shard to readers may take.
 pub(crate) const GATE_TRY: Duration = Duration::from_secs(5);

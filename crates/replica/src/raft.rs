@@ -16,6 +16,7 @@ mod runtime;
 mod told;
 mod unanswered;
 pub(crate) mod unwritten;
+mod voting;
 
 use std::fmt;
 

@@ -188,3 +188,37 @@ async fn a_restarted_replica_serves_while_others_publish_to_disks_whose_syncs_ta
         () = reading => {}
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn voters_whose_syncs_take_long_leave_their_candidate_the_time_to_begin() {
+    for seed in cluster::seeds(110..112) {
+        for sync_ms in [400, 900] {
+            let mut cluster = Cluster::spread(5, seed).await;
+            let before = cluster.leaders(0).await;
+            for place in &cluster.places {
+                place.hang.delay_syncs(sync_ms);
+            }
+            cluster.cut_power(4).await;
+            sleep(seconds(20)).await;
+            let after = cluster.leaders(0).await;
+            for ((_, before), (leader, term)) in before.iter().zip(&after) {
+                let is_led = !leader.is_empty() && *leader != cluster.places[4].name;
+                assert!(is_led && *term <= before + 2, "seed {seed}: {after:?}");
+            }
+            for node in 0..4 {
+                cluster.cut_power(node).await;
+            }
+        }
+    }
+}
+
+/// Its successor would fill the line as well.
+#[tokio::test(start_paused = true)]
+async fn a_leader_stays_whose_line_to_a_follower_is_full() {
+    let cluster = Cluster::spread(3, 97).await;
+    let before = cluster.leaders(0).await;
+    let (from, to) = (cluster.address(0), cluster.address(1));
+    cluster.net.queue_questions(&from, &to, seconds(2));
+    sleep(seconds(30)).await;
+    assert_eq!(cluster.leaders(0).await, before);
+}

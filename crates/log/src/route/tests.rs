@@ -201,21 +201,22 @@ fn stamps_rise_under_one_producer_for_each_shard() {
 }
 
 #[test]
-fn attempts_get_longer_only_where_a_target_says_that_time_ran_out() {
+fn attempts_get_longer_at_a_target_that_says_that_time_ran_out() {
     let seconds_given = |outcome: Outcome, runs_out: bool| {
         let mut now = Duration::ZERO;
-        let mut route = Route::new(SHARD, 9, Target(0), now, Duration::from_secs(25));
-        [(); 5].map(|()| {
+        let mut route = Route::new(SHARD, 2, Target(0), now, Duration::from_secs(60));
+        [(); 7].map(|()| {
             let Action::Try { patience, .. } = route.action(now) else {
-                panic!("there are more targets");
+                panic!("there is time left");
             };
             now += patience * u32::from(runs_out);
             route.outcome(outcome.clone(), now, &Zero);
+            now += limits::BACKOFF_LAST;
             patience.as_secs()
         })
     };
     let unknown = || Outcome::Failed(LogError::UnknownOutcome);
-    assert_eq!(seconds_given(unknown(), true), [2, 4, 8, 8, 3]);
-    assert_eq!(seconds_given(unknown(), false), [2; 5]);
-    assert_eq!(seconds_given(Outcome::NoAnswer, true), [2; 5]);
+    assert_eq!(seconds_given(unknown(), true), [2, 2, 4, 4, 8, 8, 8]);
+    assert_eq!(seconds_given(unknown(), false), [2; 7]);
+    assert_eq!(seconds_given(Outcome::NoAnswer, true), [2; 7]);
 }

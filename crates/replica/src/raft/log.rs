@@ -21,6 +21,7 @@ use super::{
     Entry, LogId, Types, Vote,
     message::{self, EntryForm, PlaceForm, VoteForm},
     unwritten::Unwritten,
+    voting::Voting,
 };
 use crate::limits;
 
@@ -35,6 +36,7 @@ pub(crate) struct GroupLog {
     wal: Wal,
     group: GroupId,
     unwritten: Arc<Unwritten>,
+    voting: Arc<Voting>,
 }
 
 impl fmt::Debug for GroupLog {
@@ -52,12 +54,18 @@ impl GroupLog {
             wal,
             group,
             unwritten: Arc::default(),
+            voting: Arc::default(),
         }
     }
 
     /// What was appended to this log or a clone, and is not durable yet.
     pub(crate) fn unwritten(&self) -> Arc<Unwritten> {
         Arc::clone(&self.unwritten)
+    }
+
+    /// What is told how long this log and its clones take to sync a vote.
+    pub(crate) fn voting(&self) -> Arc<Voting> {
+        Arc::clone(&self.voting)
     }
 
     /// Place of the newest entry, kept or purged.
@@ -214,9 +222,8 @@ impl RaftLogStorage<Types> for GroupLog {
             let _ended = done.send(result);
         });
         self.wal.set(self.group, VOTE, vote, Some(report));
-        durable
-            .await
-            .unwrap_or_else(|_| Err(io::ErrorKind::BrokenPipe.into()))
+        let synced = self.voting.syncing(durable).await;
+        synced.unwrap_or_else(|_| Err(io::ErrorKind::BrokenPipe.into()))
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {

@@ -7,7 +7,7 @@ use std::{
     collections::BTreeMap,
     io,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
@@ -37,6 +37,7 @@ use super::{
     message::{self, AppendForm, AppendedForm, VoteForm},
     replicating::{Readers, together},
     unanswered::Unanswered,
+    voting::Voting,
 };
 use crate::{
     PeerError,
@@ -57,12 +58,11 @@ pub(crate) struct Links {
     /// Whether an entry is about to be proposed.
     more: Arc<AtomicBool>,
     lagging: Arc<Lagging>,
+    voting: Arc<Voting>,
     clock: Arc<dyn Clock>,
     spawn: Arc<dyn Spawn>,
     /// By follower.
     readers: BTreeMap<u64, Arc<Readers>>,
-    /// By voter.
-    voting: BTreeMap<u64, Arc<Voting>>,
 }
 
 impl Links {
@@ -71,6 +71,7 @@ impl Links {
         group: GroupId,
         more: Arc<AtomicBool>,
         lagging: Arc<Lagging>,
+        voting: Arc<Voting>,
         clock: Arc<dyn Clock>,
         spawn: Arc<dyn Spawn>,
     ) -> Self {
@@ -79,10 +80,10 @@ impl Links {
             group,
             more,
             lagging,
+            voting,
             clock,
             spawn,
             readers: BTreeMap::new(),
-            voting: BTreeMap::new(),
         }
     }
 }
@@ -97,10 +98,10 @@ impl RaftNetworkFactory<Types> for Links {
             target: NodeId::new(target).expect("Raft is given ids of nodes only"),
             more: Arc::clone(&self.more),
             lagging: Arc::clone(&self.lagging),
+            voting: Arc::clone(&self.voting),
             clock: Arc::clone(&self.clock),
             spawn: Arc::clone(&self.spawn),
             readers: Arc::clone(self.readers.entry(target).or_default()),
-            voting: Arc::clone(self.voting.entry(target).or_default()),
             heartbeats: Mutex::default(),
         }
     }
@@ -114,17 +115,15 @@ pub(crate) struct Link {
     target: NodeId,
     more: Arc<AtomicBool>,
     lagging: Arc<Lagging>,
+    voting: Arc<Voting>,
     clock: Arc<dyn Clock>,
     spawn: Arc<dyn Spawn>,
     /// Whether anybody reads there; heartbeats have a way of their own, and tell it too.
     readers: Arc<Readers>,
-    voting: Arc<Voting>,
     /// Open once this way has had a heartbeat.
     heartbeats: Mutex<Option<Heartbeats>>,
 }
 
-/// Alive while the newest request for a peer's vote waits for its answer.
-type Voting = Mutex<Weak<()>>;
 type Rpc<T> = Result<T, RPCError<Types>>;
 type Appended = Result<StreamAppendResult<Types>, RPCError<Types>>;
 
@@ -141,10 +140,6 @@ impl Link {
         });
         let asked = self.asker.ask(self.target, self.group.0, ask, deadline);
         asked.await.map_err(|error| rpc_error(&error))
-    }
-
-    fn voting(&self) -> MutexGuard<'_, Weak<()>> {
-        self.voting.lock().expect("nobody panics holding it")
     }
 
     fn note(&self, form: &AppendedForm) {
@@ -438,9 +433,8 @@ impl RaftNetworkV2<Types> for Link {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<Types>> {
-        let awaited = Arc::new(());
-        *self.voting() = Arc::downgrade(&awaited);
-        match self.ask(Ask::Vote((&request).into()), &option).await? {
+        let asked = self.ask(Ask::Vote((&request).into()), &option);
+        match self.voting.asking(self.target, asked).await? {
             Say::Voted(form) => Ok(form.into()),
             _ => self.unexpected(),
         }
@@ -451,9 +445,8 @@ impl RaftNetworkV2<Types> for Link {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<Types>> {
-        // Its yes would begin the next election, and void the vote that it is syncing for this one.
-        if self.voting().strong_count() > 0 {
-            return Err(NetworkError::from_string("its vote is still waited for").into());
+        if self.voting.is_under_way(self.target) {
+            return Err(NetworkError::from_string("the last election waits for a disk").into());
         }
         match self.ask(Ask::PreVote((&request).into()), &option).await? {
             Say::Voted(form) => Ok(form.into()),

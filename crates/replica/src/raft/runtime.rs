@@ -25,7 +25,7 @@ use super::ordered_watch::OrderedWatch;
 use crate::limits;
 
 type Seeded = DeterministicRng<TokioRuntime>;
-type Instant = <Seeded as AsyncRuntime>::Instant;
+pub(super) type Instant = <Seeded as AsyncRuntime>::Instant;
 
 /// What is due within this is due now: timers are no finer.
 const AT_ONCE: Duration = Duration::from_millis(1);

@@ -30,6 +30,8 @@ struct State {
     delay: Duration,
     /// To whom large messages take longer.
     slow: BTreeMap<String, Duration>,
+    /// From whom to whom questions take longer.
+    queued: BTreeMap<(String, String), Duration>,
     /// Whether streams are sent on while their receiver does not read.
     is_buffered: bool,
     /// Questions so far, by whom they were for.
@@ -75,6 +77,11 @@ impl Net {
         self.changed.notify_waiters();
     }
 
+    /// Questions of `from` to `to` take so much longer from now on, as behind entries on a full line.
+    pub(crate) fn queue_questions(&self, from: &str, to: &str, time: Duration) {
+        self.state().queued.insert((from.into(), to.into()), time);
+    }
+
     /// Streams that are opened from now on hold what is not read yet, as the windows of HTTP/2 do.
     pub(crate) fn buffer(&self) {
         self.state().is_buffered = true;
@@ -91,6 +98,7 @@ impl Net {
         state.cut.clear();
         state.refused.clear();
         state.slow.clear();
+        state.queued.clear();
         self.healed.notify_waiters();
     }
 
@@ -170,8 +178,13 @@ impl Peers for Cable {
     ) -> BoxFuture<'_, Result<Bytes, PeerError>> {
         let to = to.to_owned();
         *self.net.state().asked.entry(to.clone()).or_default() += 1;
+        let way = (self.own.clone(), to.clone());
+        let queued = self.net.state().queued.get(&way).copied();
         Box::pin(async move {
             let asking = async {
+                if let Some(time) = queued {
+                    tokio::time::sleep(time).await;
+                }
                 let there = self.net.reach(&self.own, &to).await;
                 let there = there.ok_or_else(|| PeerError::Unreachable(to.clone()))?;
                 let answer = there.ask(question).await;

@@ -1,0 +1,60 @@
+//! Elections that wait for disks. Raft begins the next one after `election_max` at the latest, which voids the votes that are
+//! still being synced for the last: where syncs take longer, none would ever end.
+//!
+//! Invariant: this only keeps a node from standing, for at most [`VOTE_ANSWER_MAX`] at a time. It refuses nobody a vote.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, Weak},
+};
+
+use openraft::Instant as _;
+
+use super::runtime::Instant;
+use crate::{identity::NodeId, limits::VOTE_ANSWER_MAX};
+
+/// A winner syncs once more before it is heard, behind another sync perhaps, and its disk may be slower than this node's.
+const SYNCS_UNTIL_HEARD: u32 = 3;
+
+/// Of one group.
+#[derive(Debug, Default)]
+pub(crate) struct Voting(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// Alive while the newest request for a node's vote waits for its answer.
+    awaited: BTreeMap<NodeId, Weak<()>>,
+    /// Until when whoever has this node's vote may take to be heard.
+    heard_by: Option<Instant>,
+}
+
+impl Voting {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().expect("nobody panics holding it")
+    }
+
+    /// What `sync` of this node's own vote comes to.
+    pub(super) async fn syncing<T>(&self, sync: impl Future<Output = T>) -> T {
+        let began = Instant::now();
+        let synced = sync.await;
+        let left = (began.elapsed() * SYNCS_UNTIL_HEARD).min(VOTE_ANSWER_MAX);
+        self.state().heard_by = Some(Instant::now() + left);
+        synced
+    }
+
+    /// What the `request` for the vote of `voter` comes to.
+    pub(super) async fn asking<T>(&self, voter: NodeId, request: impl Future<Output = T>) -> T {
+        let awaited = Arc::new(());
+        self.state().awaited.insert(voter, Arc::downgrade(&awaited));
+        request.await
+    }
+
+    /// Whether it is too early to ask `voter` about another election.
+    pub(super) fn is_under_way(&self, voter: NodeId) -> bool {
+        let mut state = self.state();
+        state
+            .awaited
+            .retain(|_, request| request.strong_count() > 0);
+        state.awaited.contains_key(&voter) || state.heard_by > Some(Instant::now())
+    }
+}
