@@ -5,6 +5,7 @@
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
     io::Write as _,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::{Mutex, PoisonError},
 };
@@ -27,7 +28,7 @@ pub(crate) struct RunFile {
 }
 
 impl RunFile {
-    /// Begins a run's file, locked for as long as this lives.
+    /// Begins a run's file, locked for as long as this lives. The runs of one process have one id, and wait for each other.
     ///
     /// # Errors
     /// What the file system says.
@@ -35,8 +36,7 @@ impl RunFile {
         fs::create_dir_all(DIRECTORY).context(DIRECTORY)?;
         let id = format!("{:x}", std::process::id());
         let path = Path::new(DIRECTORY).join(&id);
-        let file = append(&path)?;
-        file.lock().context("lock of the run file")?;
+        let file = locked(&path)?;
         Ok(Self {
             id,
             path,
@@ -92,6 +92,22 @@ fn append(path: &Path) -> Result<File> {
     opened.with_context(|| path.display().to_string())
 }
 
+/// The file at `path`, once nobody else has it.
+fn locked(path: &Path) -> Result<File> {
+    loop {
+        let file = append(path)?;
+        file.lock().context("lock of the run file")?;
+        if !was_removed(&file) {
+            return Ok(file);
+        }
+    }
+}
+
+/// Its lock then keeps nobody from the next file of its name.
+fn was_removed(file: &File) -> bool {
+    file.metadata().is_ok_and(|metadata| metadata.nlink() == 0)
+}
+
 /// Removes what runs that are gone have left.
 ///
 /// # Errors
@@ -106,6 +122,7 @@ pub(crate) fn remove_leftovers() -> Result<()> {
             continue;
         };
         match file.try_lock() {
+            Ok(()) if was_removed(&file) => {}
             Ok(()) => remove(&path),
             // Somebody runs.
             Err(TryLockError::WouldBlock | TryLockError::Error(_)) => {}
@@ -155,5 +172,29 @@ fn detach(image: &str) {
     };
     for device in devices.lines() {
         drop(run("losetup", &["-d", device.trim()]));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use super::*;
+
+    #[test]
+    fn one_run_at_a_time_has_a_file_that_each_removes() {
+        let path = std::env::temp_dir().join(format!("hly-run-file-{}", std::process::id()));
+        let runs = || {
+            for _ in 0..500 {
+                let _own = locked(&path).expect("a file");
+                thread::yield_now();
+                fs::remove_file(&path).expect("nobody else has removed it");
+            }
+        };
+        thread::scope(|scope| {
+            for _ in 0..3 {
+                scope.spawn(runs);
+            }
+        });
     }
 }
