@@ -194,6 +194,9 @@ impl Crowd {
             (Ok(()), _) => Ok(()),
             // Who was never let in is told why, and who has neither cursor nor session would miss something.
             (Err(why), Some(returning)) if (was_away || can_come_back) && !stream.is_refused() => {
+                // The kernel may report one end several times: closed, then reset.
+                epoll::delete(&self.epoll, &self.seats[index].socket)
+                    .map_err(|error| error.to_string())?;
                 returning.lost(index, stream.cursor(), &why)
             }
             (Err(why), _) => Err(why),
@@ -308,5 +311,86 @@ impl Crowd {
             report.faults.add(&tally.order.faults());
         }
         report
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{Shutdown, TcpListener, TcpStream};
+
+    use rustix::event::{PollFd, PollFlags, Timespec, poll};
+
+    use super::*;
+    use crate::Transport;
+
+    const OPEN: &[u8] = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n7\r\nid: c\n\n\r\n";
+    const END: &[u8] = b"0\r\n\r\n";
+
+    /// Waits until the one reader's socket is `ready`, and has the crowd hear what `epoll` then reports.
+    fn hear_when(crowd: &mut Crowd, ready: PollFlags) {
+        poll(&mut [PollFd::new(&crowd.seats[0].socket, ready)], None).expect("waits");
+        let mut events: Vec<epoll::Event> = Vec::with_capacity(1);
+        let room = rustix::buffer::spare_capacity(&mut events);
+        // A reset follows an end here, so `epoll` should have nothing to report.
+        let moment = Timespec::try_from(Duration::from_millis(50)).expect("a time");
+        let at_most = ready.contains(PollFlags::HUP).then_some(&moment);
+        epoll::wait(crowd.epoll(), room, at_most).expect("waits");
+        for _ in events {
+            crowd.hear(0, true, &mut Vec::new()).expect("goes on");
+        }
+    }
+
+    fn let_in(crowd: &mut Crowd, listener: &TcpListener) -> TcpStream {
+        let (mut server, _) = listener.accept().expect("a reader");
+        server.write_all(OPEN).expect("writes");
+        hear_when(crowd, PollFlags::IN);
+        server
+    }
+
+    #[test]
+    fn a_reader_comes_back_once_when_its_stream_ends_and_then_its_connection() {
+        comes_back_once(|crowd, mut server| {
+            server.write_all(END).expect("writes");
+            hear_when(crowd, PollFlags::IN);
+        });
+    }
+
+    #[test]
+    fn a_reader_comes_back_once_when_its_connection_is_closed_and_then_reset() {
+        comes_back_once(|crowd, server| {
+            server.shutdown(Shutdown::Write).expect("closes");
+            hear_when(crowd, PollFlags::IN);
+        });
+    }
+
+    /// A server lets a reader in, does what `end` says, and resets the connection.
+    fn comes_back_once(end: impl FnOnce(&mut Crowd, &TcpStream)) {
+        let listener = TcpListener::bind(("127.0.0.1", 0)).expect("a port");
+        let mut crowd = Crowd::new(epoll::create(epoll::CreateFlags::CLOEXEC).expect("one"));
+        crowd.returning = Some(Returning::default());
+        crowd.join(Audience {
+            number: 0,
+            server: listener.local_addr().expect("it is bound"),
+            path: "/v1/sse/a".into(),
+            transport: Transport::Sse,
+            readers: 1,
+            lanes: 1,
+        });
+        crowd.connect().expect("connects");
+        let first = let_in(&mut crowd, &listener);
+        end(&mut crowd, &first);
+        rustix::net::sockopt::set_socket_linger(&first, Some(Duration::ZERO)).expect("is set");
+        drop(first);
+        hear_when(&mut crowd, PollFlags::HUP);
+        let away = crowd.report();
+        assert_eq!((away.returns, away.open), (0, 0));
+
+        while let Some(pause) = crowd.returning.as_ref().and_then(Returning::pause) {
+            Moment::now().after(pause).wait().expect("the clock");
+            crowd.come_back().expect("connects");
+        }
+        let _second = let_in(&mut crowd, &listener);
+        let back = crowd.report();
+        assert_eq!((back.returns, back.open), (1, 1));
     }
 }
