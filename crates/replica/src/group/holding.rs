@@ -45,11 +45,15 @@ impl Group {
     /// How much longer the majority's next answer is waited for, if it is late.
     ///
     /// Raft refuses entries once the majority has answered nothing that was sent within `election_max`, and followers answer
-    /// behind their syncs. Refused publishes come again in any order, which slows their streams down for long.
+    /// behind their syncs. So it does between an election and the first answers. Refused publishes try the other nodes, of
+    /// which one may never answer, and come again in any order, which slows their streams down for long.
     fn wait_for_majority(&self) -> Option<Duration> {
         let heard = self.raft.metrics().borrow_watched().last_quorum_acked;
-        let silence = heard?.elapsed();
         let refused_after = self.ground.timing.election_max;
+        let silence = match heard {
+            Some(heard) => heard.elapsed(),
+            None => refused_after + self.leadership.led_for(self.clock().as_ref()),
+        };
         // The entry takes a moment to get there.
         if silence < refused_after * 7 / 8 || self.known_voters().len() <= 1 {
             return None;
