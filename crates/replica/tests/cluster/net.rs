@@ -27,6 +27,8 @@ struct State {
     cut: BTreeSet<(String, String)>,
     /// Whose connections are refused, and where.
     refused: BTreeSet<(String, String)>,
+    /// Whose machine is gone: nothing comes from there, not even an error.
+    silent: BTreeSet<String>,
     delay: Duration,
     /// To whom large messages take longer.
     slow: BTreeMap<String, Duration>,
@@ -75,6 +77,19 @@ impl Net {
     pub(crate) fn refuse(&self, from: &str, to: &str) {
         self.state().refused.insert((from.into(), to.into()));
         self.changed.notify_waiters();
+    }
+
+    /// Nothing reaches `address` or leaves it ever again, and nobody is told.
+    pub(crate) fn silence(&self, address: &str) {
+        self.state().silent.insert(address.into());
+    }
+
+    /// Never completes where one of the two is silent.
+    async fn carry(&self, from: &str, to: &str) {
+        let is_silent = |address| self.state().silent.contains(address);
+        if is_silent(from) || is_silent(to) {
+            std::future::pending::<()>().await;
+        }
     }
 
     /// Questions of `from` to `to` take so much longer from now on, as behind entries on a full line.
@@ -144,6 +159,7 @@ impl Net {
     async fn reach(&self, from: &str, to: &str) -> Option<Arc<dyn Answering>> {
         let delay = self.state().delay;
         tokio::time::sleep(delay).await;
+        self.carry(from, to).await;
         let passes = self.connects(from, to);
         self.state().plugged.get(to).cloned().filter(|_| passes)
     }
@@ -266,6 +282,14 @@ fn buffered(stream: Stream) -> Stream {
 
 /// `stream` until the way between `a` and `b` breaks.
 fn breaking(stream: Stream, net: Arc<Net>, a: String, b: String) -> Stream {
+    let way = (Arc::clone(&net), a.clone(), b.clone());
+    let carried = stream.then(move |message| {
+        let (net, a, b) = way.clone();
+        async move {
+            net.carry(&a, &b).await;
+            message
+        }
+    });
     let broken = async move { net.broken(&a, &b).await };
-    stream.take_until(Box::pin(broken)).boxed()
+    carried.take_until(Box::pin(broken)).boxed()
 }

@@ -1,0 +1,65 @@
+//! How long publishers wait where a replica's machine is gone, so that what is sent there gets neither answer nor error.
+
+mod cluster;
+
+use std::time::Duration;
+
+use cluster::Cluster;
+use futures_util::future::join_all;
+use halley_replica::Timing;
+use tokio::time::{Instant, sleep};
+
+/// `count` replicas of one shard, whose syncs take some time, and its leader.
+async fn running(count: usize, seed: u64) -> (Cluster, usize) {
+    let mut cluster = Cluster::new(count, seed);
+    cluster.shards = 1;
+    cluster.start_all().await;
+    for node in 0..count {
+        cluster.served(node).await;
+        cluster.places[node].hang.delay_syncs(5);
+    }
+    // Leaderships are spread by then.
+    sleep(Duration::from_secs(12)).await;
+    let leader = cluster.leader().await;
+    (cluster, leader)
+}
+
+/// The longest that a publish takes, where each node but those that are `gone` is given one every 10 ms for a second.
+async fn longest_wait(cluster: &Cluster, gone: &[usize]) -> Duration {
+    let nodes = (0..cluster.places.len()).filter(|node| !gone.contains(node));
+    let due = nodes.flat_map(|node| (0..100).map(move |step| (node, step * 10)));
+    let waits = due.map(async |(node, ms)| {
+        sleep(Duration::from_millis(ms)).await;
+        let began = Instant::now();
+        cluster.publish(node, 10).await;
+        began.elapsed()
+    });
+    join_all(waits).await.into_iter().max().expect("some")
+}
+
+#[tokio::test(start_paused = true)]
+async fn publishers_wait_for_one_election_where_the_leader_falls_silent() {
+    for (count, seed) in [(3, 0), (3, 2), (5, 1)] {
+        let (cluster, leader) = running(count, seed).await;
+        cluster.net.silence(&cluster.address(leader));
+        let took = longest_wait(&cluster, &[leader]).await;
+        let election = Timing::default().election_max;
+        assert!((election..election * 3).contains(&took), "{took:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_follower_does_not_prolong_a_hand_over() {
+    for seed in 0..3 {
+        let (cluster, leader) = running(3, seed).await;
+        let gone = [(leader + 1) % 3];
+        cluster.net.silence(&cluster.address(gone[0]));
+        cluster.publish(leader, 10).await;
+        let handing = cluster.replica(leader).hand_over(Duration::from_secs(3));
+        let (took, ()) = tokio::join!(longest_wait(&cluster, &gone), handing);
+        assert!(took < Timing::default().election_min, "{took:?}");
+        let name = &cluster.places[(leader + 2) % 3].name;
+        let leaders = cluster.leaders(leader).await;
+        assert_eq!(leaders.last().map(|(leader, _)| leader), Some(name));
+    }
+}
