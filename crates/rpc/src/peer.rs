@@ -7,9 +7,11 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::{
     FutureExt as _,
+    future::Shared,
     stream::{self, BoxStream, StreamExt},
 };
-use halley_log::{Cluster, Following, ReadQuery, ShardLog, follow};
+use halley_env::BoxFuture;
+use halley_log::{Cluster, Following, LogError, ReadQuery, ShardLog, follow};
 use halley_shard::{Revision, ShardId};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -20,20 +22,30 @@ use crate::{
     proto::peer::{self, peer_server},
 };
 
+/// Completes when the listener stops taking calls.
+pub(crate) type Leave = Shared<BoxFuture<'static, ()>>;
+
 /// The service over one node's log.
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
     log: Arc<dyn ShardLog>,
     deadline: Duration,
     guests: Arc<Guests>,
+    leave: Leave,
 }
 
 impl Peer {
-    pub(crate) fn new(log: Arc<dyn ShardLog>, deadline: Duration, guests: Arc<Guests>) -> Self {
+    pub(crate) fn new(
+        log: Arc<dyn ShardLog>,
+        deadline: Duration,
+        guests: Arc<Guests>,
+        leave: Leave,
+    ) -> Self {
         Self {
             log,
             deadline,
             guests,
+            leave,
         }
     }
 
@@ -171,11 +183,11 @@ impl peer_server::Peer for Peer {
         let shard = self.shard(first.target)?;
         let mut following = self.log.follow(shard);
         take_interest(&mut *following, &first.message)?;
-        let state = Some((following, ups));
+        let state = Some((following, ups, self.leave.clone()));
         let downs = stream::unfold(state, |state| async move {
-            let (mut following, mut ups) = state?;
-            match next_down(&mut *following, &mut ups).await {
-                Some(Ok(down)) => Some((Ok(down), Some((following, ups)))),
+            let (mut following, mut ups, mut leave) = state?;
+            match next_down(&mut *following, &mut ups, &mut leave).await {
+                Some(Ok(down)) => Some((Ok(down), Some((following, ups, leave)))),
                 Some(Err(status)) => Some((Err(status), None)),
                 None => None,
             }
@@ -188,6 +200,7 @@ impl peer_server::Peer for Peer {
 async fn next_down(
     following: &mut dyn Following,
     ups: &mut Streaming<peer::FollowUp>,
+    leave: &mut Leave,
 ) -> Option<Result<peer::FollowDown, Status>> {
     loop {
         let up = tokio::select! {
@@ -199,6 +212,8 @@ async fn next_down(
                     Err(end) => Err(peer_status::of_follow_end(&end)),
                 });
             }
+            // A new leader cannot open its stream to this node any more, so nothing new may come here.
+            () = &mut *leave => return Some(Err(peer_status::of_log(&LogError::Draining))),
         };
         let taken = match up {
             Ok(Some(up)) => take_interest(following, &up.message),

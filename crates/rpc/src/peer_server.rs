@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use futures_util::FutureExt as _;
 use halley_env::Env;
 use halley_log::ShardLog;
 use halley_net::{ServerSide, TlsError};
@@ -23,7 +24,7 @@ use crate::{
 pub struct PeerConfig {
     /// How long a call may take that does not say so itself, and the most it may ask for. 30 s.
     pub deadline: Duration,
-    /// How long calls that run may take to end when the listener stops; follow streams never end by themselves. 2 s.
+    /// How long calls that run may take to end when the listener stops; follow streams end at once. 2 s.
     pub grace: Duration,
     /// TLS, which here is mutual: a node without a certificate by [`halley_net::TlsServer::client_authority`] is refused. Plain
     /// text without it. None.
@@ -75,17 +76,19 @@ impl PeerServer {
         }
         let guests = Guests::of(most);
         let observe = Observe::new(Arc::clone(&env.clock));
-        let service = peer_server::PeerServer::new(Peer::new(log, deadline, Arc::clone(&guests)))
-            .max_decoding_message_size(limits::PEER_MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(limits::PEER_WINDOW_MESSAGE_BYTES_MAX);
         let raft = answering.map(|answering| {
             raft_server::RaftServer::new(Raft::new(answering))
                 .max_decoding_message_size(limits::RAFT_FRAME_BYTES_MAX)
                 .max_encoding_message_size(limits::RAFT_FRAME_BYTES_MAX)
         });
         let name = "peer listener";
-        let served = (most, Some(guests));
+        let served = (most, Some(Arc::clone(&guests)));
         let listening = Listening::start(name, listener, tls, served, env, |incoming, leave| {
+            let leave = leave.shared();
+            let service =
+                peer_server::PeerServer::new(Peer::new(log, deadline, guests, leave.clone()))
+                    .max_decoding_message_size(limits::PEER_MESSAGE_BYTES_MAX)
+                    .max_encoding_message_size(limits::PEER_WINDOW_MESSAGE_BYTES_MAX);
             let router = builder()
                 .layer(observe)
                 .add_service(service)

@@ -139,7 +139,7 @@ pub(crate) fn reason(status: &Status) -> Option<&str> {
     status.metadata().get(REASON)?.to_str().ok()
 }
 
-fn log_error(status: &Status) -> Option<LogError> {
+pub(crate) fn log_error(status: &Status) -> Option<LogError> {
     let bytes: Bytes = status.metadata().get_bin(LOG_ERROR)?.to_bytes().ok()?;
     LogError::decode(&bytes).ok()
 }

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use halley_env::BoxFuture;
 use halley_log::{
-    Cluster, Decisions, FollowEnd, Upstream, UpstreamError, UpstreamFollow, UpstreamStanding,
-    revocations::Revocations,
+    Cluster, Decisions, FollowEnd, LogError, Upstream, UpstreamError, UpstreamFollow,
+    UpstreamStanding, revocations::Revocations,
 };
 use halley_net::{ClientSide, TlsError};
 use halley_shard::{ClusterId, Revision, ShardCount, ShardId, level};
@@ -301,7 +301,12 @@ impl Upstream for GrpcUpstream {
             let downs = opened
                 .map_err(|status| peer_status::to_follow_end(&status))?
                 .into_inner();
-            Ok(Box::new(GrpcFollow { ups, downs }) as Box<dyn UpstreamFollow>)
+            let parting = self.parting.clone();
+            Ok(Box::new(GrpcFollow {
+                ups,
+                downs,
+                parting,
+            }) as Box<dyn UpstreamFollow>)
         })
     }
 }
@@ -311,6 +316,7 @@ struct GrpcFollow {
     /// As bounded as the caller's interests are: it sends one message per change of them.
     ups: mpsc::UnboundedSender<Bytes>,
     downs: Streaming<peer::FollowDown>,
+    parting: Parting,
 }
 
 impl fmt::Debug for GrpcFollow {
@@ -330,7 +336,12 @@ impl UpstreamFollow for GrpcFollow {
             match self.downs.message().await {
                 Ok(Some(down)) => Ok(down.message),
                 Ok(None) => Err(FollowEnd::Lost("the upstream ended the stream".to_owned())),
-                Err(status) => Err(peer_status::to_follow_end(&status)),
+                Err(status) => {
+                    if peer_status::log_error(&status) == Some(LogError::Draining) {
+                        self.parting.note_leaving();
+                    }
+                    Err(peer_status::to_follow_end(&status))
+                }
             }
         })
     }

@@ -203,3 +203,26 @@ async fn who_does_not_listen_is_ended() {
     server.stop().await;
     log.close().await;
 }
+
+#[tokio::test]
+async fn followers_are_sent_on_as_soon_as_the_listener_stops() {
+    let log = memory(Settings::default());
+    let config = PeerConfig {
+        grace: PATIENCE * 10,
+        ..PeerConfig::default()
+    };
+    let server = PeerServer::start(listener().await, log.clone(), None, config, Env::system())
+        .expect("no TLS");
+    let upstream = upstream(&server);
+    let cluster = within("hello", upstream.hello(PATIENCE)).await;
+    let following = upstream.follow(cluster.expect("let in"), ShardId::new(0));
+    let mut following = within("opening", following).await.expect("let in");
+    within("its head", following.next()).await.expect("there");
+    let told = async {
+        following.next().await.expect_err("it has ended");
+        assert!(upstream.is_leaving());
+        drop(following);
+    };
+    within("the end", async { tokio::join!(server.stop(), told) }).await;
+    log.close().await;
+}

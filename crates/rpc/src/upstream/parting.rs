@@ -52,6 +52,11 @@ impl Parting {
         }
     }
 
+    /// The upstream has said so at the end of a stream, which may come before its GOAWAY.
+    pub(super) fn note_leaving(&self) {
+        self.0.store(true, Relaxed);
+    }
+
     /// Whether the upstream goes, or has gone, in order.
     pub(super) fn is_leaving(&self) -> bool {
         self.0.load(Relaxed)
