@@ -53,9 +53,9 @@ impl Tally {
         self.skipped.iter().map(String::as_str)
     }
 
-    /// The lines that say why it failed.
+    /// The lines that say why it failed. Panics come last, since often only the end of a long output is kept.
     pub(super) fn why(&self) -> impl Iterator<Item = &str> {
-        self.panics.iter().chain(&self.last).map(String::as_str)
+        self.last.iter().chain(&self.panics).map(String::as_str)
     }
 
     /// Takes the next line.
@@ -233,6 +233,7 @@ mod tests {
         let tally = told(panic.iter().cloned().chain(lines));
         assert_eq!(tally.panics[..2], panic);
         assert_eq!(tally.panics.len(), OF_PANIC);
+        assert_eq!(tally.why().nth(LAST), Some(&*panic[0]));
         assert_eq!(tally.last.len(), LAST);
         assert_eq!(tally.last.back().map(String::as_str), Some("499"));
 
