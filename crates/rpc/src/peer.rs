@@ -212,7 +212,7 @@ async fn next_down(
                     Err(end) => Err(peer_status::of_follow_end(&end)),
                 });
             }
-            // A new leader cannot open its stream to this node any more, so nothing new may come here.
+            // From now on this node would get nothing of a new leader, which cannot open its stream here.
             () = &mut *leave => return Some(Err(peer_status::of_log(&LogError::Draining))),
         };
         let taken = match up {

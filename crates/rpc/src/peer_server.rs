@@ -24,7 +24,7 @@ use crate::{
 pub struct PeerConfig {
     /// How long a call may take that does not say so itself, and the most it may ask for. 30 s.
     pub deadline: Duration,
-    /// How long calls that run may take to end when the listener stops; follow streams end at once. 2 s.
+    /// How long calls that run may take to end when the listener stops; follow streams end once they have sent what is there. 2 s.
     pub grace: Duration,
     /// TLS, which here is mutual: a node without a certificate by [`halley_net::TlsServer::client_authority`] is refused. Plain
     /// text without it. None.

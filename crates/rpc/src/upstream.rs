@@ -301,11 +301,11 @@ impl Upstream for GrpcUpstream {
             let downs = opened
                 .map_err(|status| peer_status::to_follow_end(&status))?
                 .into_inner();
-            let parting = self.parting.clone();
             Ok(Box::new(GrpcFollow {
                 ups,
                 downs,
-                parting,
+                parting: self.parting.clone(),
+                submissions: Arc::clone(&self.submissions),
             }) as Box<dyn UpstreamFollow>)
         })
     }
@@ -317,6 +317,7 @@ struct GrpcFollow {
     ups: mpsc::UnboundedSender<Bytes>,
     downs: Streaming<peer::FollowDown>,
     parting: Parting,
+    submissions: Arc<Submissions>,
 }
 
 impl fmt::Debug for GrpcFollow {
@@ -339,6 +340,7 @@ impl UpstreamFollow for GrpcFollow {
                 Err(status) => {
                     if peer_status::log_error(&status) == Some(LogError::Draining) {
                         self.parting.note_leaving();
+                        self.submissions.close_stream();
                     }
                     Err(peer_status::to_follow_end(&status))
                 }

@@ -215,11 +215,16 @@ async fn followers_are_sent_on_as_soon_as_the_listener_stops() {
         .expect("no TLS");
     let upstream = upstream(&server);
     let cluster = within("hello", upstream.hello(PATIENCE)).await;
-    let following = upstream.follow(cluster.expect("let in"), ShardId::new(0));
+    let cluster = cluster.expect("let in");
+    let following = upstream.follow(cluster, ShardId::new(0));
     let mut following = within("opening", following).await.expect("let in");
     within("its head", following.next()).await.expect("there");
+    // The stream of commands is open too, and must not hold the listener up.
+    let tick = halley_shard::codec::encode_command(&halley_shard::Command::Tick);
+    let submitted = upstream.submit(cluster, ShardId::new(0), tick, PATIENCE);
+    within("an answer", submitted).await.expect("it is applied");
     let told = async {
-        following.next().await.expect_err("it has ended");
+        while following.next().await.is_ok() {}
         assert!(upstream.is_leaving());
         drop(following);
     };

@@ -30,6 +30,8 @@ const RETURN_MAX: Duration = Duration::from_millis(100);
 pub(super) struct Submissions {
     client: PeerClient<Channel>,
     stream: Mutex<Option<Stream>>,
+    /// Readers of streams that take no more commands, which end with their last answer or their connection.
+    closed: Mutex<Vec<(Arc<Waiting>, Task)>>,
 }
 
 /// One stream; dropping it ends it.
@@ -38,7 +40,7 @@ struct Stream {
     requests: mpsc::UnboundedSender<peer::SubmitRequest>,
     next_id: u64,
     waiting: Arc<Waiting>,
-    _reader: Task,
+    reader: Task,
 }
 
 /// Who waits for which answer; `None` once the stream has ended.
@@ -49,7 +51,17 @@ impl Submissions {
         Self {
             client,
             stream: Mutex::new(None),
+            closed: Mutex::default(),
         }
+    }
+
+    /// Sends no more on the present stream, whose node goes down. What was sent is still answered; later commands open
+    /// another stream, and may overtake it.
+    pub(super) fn close_stream(&self) {
+        let stream = lock(&self.stream).take();
+        let mut closed = lock(&self.closed);
+        closed.retain(|(waiting, _)| lock(&waiting.0).is_some());
+        closed.extend(stream.map(|stream| (stream.waiting, stream.reader)));
     }
 
     /// Sends a command and waits for its answer.
@@ -111,7 +123,7 @@ impl Submissions {
             requests,
             next_id: 1,
             waiting,
-            _reader: reader,
+            reader,
         }
     }
 }
