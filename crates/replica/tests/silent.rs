@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use cluster::Cluster;
 use futures_util::future::join_all;
+use halley_log::limits::CURRENT_EVERY;
 use halley_replica::Timing;
 use tokio::time::{Instant, sleep};
 
@@ -61,5 +62,46 @@ async fn a_silent_follower_does_not_prolong_a_hand_over() {
         let name = &cluster.places[(leader + 2) % 3].name;
         let leaders = cluster.leaders(leader).await;
         assert_eq!(leaders.last().map(|(leader, _)| leader), Some(name));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_quiet_shards_are_handed_over_beside_a_silent_follower() {
+    // Both have all entries, and either may be asked first.
+    for (silent, other) in [(1, 2), (2, 1)] {
+        let mut cluster = Cluster::new(3, 3);
+        cluster.shards = 14;
+        cluster.start_all().await;
+        cluster.served(0).await;
+        let name = &cluster.places[0].name;
+        let led = async || {
+            let leaders = cluster.leaders(other).await;
+            leaders.iter().filter(|(leader, _)| leader == name).count()
+        };
+        while led().await < 4 {
+            sleep(Duration::from_secs(1)).await;
+        }
+        sleep(Duration::from_millis(200)).await;
+        cluster.net.silence(&cluster.address(silent));
+        cluster.replica(0).hand_over(Duration::from_secs(1)).await;
+        assert_eq!(led().await, 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_go_on_knowing_of_revocations_where_the_leader_of_meta_falls_silent() {
+    let (cluster, _) = running(3, 4).await;
+    let (name, _) = &cluster.leaders(0).await[0];
+    let leader = cluster.places.iter().position(|place| place.name == *name);
+    let leader = leader.expect("somebody leads");
+    let log = cluster.log((leader + 1) % 3);
+    log.keep_current();
+    log.current().await;
+    // Its next question goes to the old leader.
+    sleep(CURRENT_EVERY * 9 / 10).await;
+    cluster.net.silence(&cluster.address(leader));
+    for _ in 0..400 {
+        sleep(Duration::from_millis(10)).await;
+        assert!(log.is_current());
     }
 }

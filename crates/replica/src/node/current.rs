@@ -102,7 +102,13 @@ impl Node {
                 let asked = self
                     .asker
                     .answer_or_refusal(leader, META.0, ask, limits::ASK_MAX);
-                match asked.await {
+                let said = tokio::select! {
+                    biased;
+                    said = asked => said,
+                    // The one before may never answer.
+                    _ = meta.group.leader_changed(Some(leader)) => return false,
+                };
+                match said {
                     Ok(Say::Revision(number)) => number,
                     // A program of a release that revokes nothing, in a cluster that cannot either.
                     Ok(Say::Refused(why)) if why == EARLIER_REFUSAL => {

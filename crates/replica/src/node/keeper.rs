@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::join_all;
 use halley_log::{settings, shares};
 use halley_shard::{Command, level};
 
@@ -317,9 +318,8 @@ impl Node {
                 if led.iter().all(alone) {
                     return;
                 }
-                for group in led {
-                    self.hand_group_over(group).await;
-                }
+                // Together, since each may wait for a node that does not answer.
+                join_all(led.into_iter().map(|group| self.hand_group_over(group))).await;
                 self.env.clock.sleep(limits::ASK_AGAIN).await;
             }
         };
