@@ -8,6 +8,7 @@
 mod admin;
 mod current;
 mod follow;
+mod forward;
 mod link;
 mod reading;
 
@@ -21,17 +22,16 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::join_all;
 use halley_env::{BoxFuture, Env, Task};
-use halley_shard::{Reply, Revision, ShardId, codec, level};
+use halley_shard::{Reply, Revision, ShardId, level};
 use thiserror::Error;
 
 pub use self::current::Decisions;
-use self::{current::Current, follow::RemoteFollowing, link::Link, reading::Reading};
+use self::{
+    current::Current, follow::RemoteFollowing, forward::forward, link::Link, reading::Reading,
+};
 use crate::{
-    Cluster, FollowEnd, Following, LogError, ReadAnswer, ReadQuery, ShardLog,
-    backoff::Backoff,
-    limits,
-    revocations::Revocations,
-    route::{Action, Outcome, Route, Target},
+    Cluster, FollowEnd, Following, LogError, ReadAnswer, ReadQuery, ShardLog, backoff::Backoff,
+    limits, revocations::Revocations,
 };
 
 /// A transport to one of the upstream nodes, as bytes (made by `rpc`, or by a simulation).
@@ -72,6 +72,18 @@ pub trait Upstream: Debug + Send + Sync + 'static {
         command: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Bytes, UpstreamError>>;
+    /// The same of several commands, which set out in their order, and as one packet where the transport can do that; an answer
+    /// for each.
+    fn submit_all(
+        &self,
+        cluster: Cluster,
+        shard: ShardId,
+        commands: Vec<Bytes>,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Vec<Result<Bytes, UpstreamError>>> {
+        let each = |command| self.submit(cluster, shard, command, deadline);
+        Box::pin(join_all(commands.into_iter().map(each)))
+    }
     /// Reads there; question and answer are bytes of this crate ([`ReadQuery::encode`],
     /// [`ReadAnswer::encode`]).
     fn read(
@@ -191,37 +203,6 @@ impl RemoteLog {
     #[must_use]
     pub fn is_connected(&self) -> bool {
         self.link.up().is_some()
-    }
-
-    /// One attempt at one upstream.
-    async fn attempt(
-        &self,
-        cluster: Cluster,
-        shard: ShardId,
-        command: Bytes,
-        target: Target,
-        patience: Duration,
-    ) -> Outcome {
-        let call = self
-            .link
-            .upstream(target.0)
-            .submit(cluster, shard, command, patience);
-        let result = self.link.guarded(call, patience).await;
-        match result.and_then(|bytes| {
-            codec::decode_reply(&bytes).map_err(|error| UpstreamError::NoAnswer(error.to_string()))
-        }) {
-            Ok(reply) => Outcome::Reply(reply),
-            Err(error) => {
-                self.link.failed(target.0, &error);
-                match error {
-                    UpstreamError::Unreachable(_) | UpstreamError::OtherCluster => {
-                        Outcome::NotReached
-                    }
-                    UpstreamError::NoAnswer(_) => Outcome::NoAnswer,
-                    UpstreamError::Log(error) => Outcome::Failed(error),
-                }
-            }
-        }
     }
 
     /// How far whoever answers must be; the first reading asks the leader.
@@ -351,44 +332,11 @@ impl ShardLog for RemoteLog {
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Reply, LogError>> {
         Box::pin(async move {
-            let env = self.link.env();
-            let begun = env.clock.monotonic();
-            let no_leader = LogError::NoLeader { shard };
-            let Some(cluster) = self.link.formed_within(deadline).await else {
-                return Err(no_leader);
-            };
-            if shard.get() >= cluster.shards.get() {
-                return Err(no_leader);
-            }
-            let (targets, first) = (self.link.upstreams(), Target(self.link.preferred()));
-            let mut route = Route::new(shard, targets, first, begun, deadline);
-            loop {
-                if self.link.cluster() != Some(cluster) {
-                    // What was asked of another history is not asked of this one.
-                    return route.give_up();
-                }
-                match route.action(env.clock.monotonic()) {
-                    Action::Try { target, patience } => {
-                        let command = command.clone();
-                        let outcome = self
-                            .attempt(cluster, shard, command, target, patience)
-                            .await;
-                        route.outcome(outcome, env.clock.monotonic(), env.rng.as_ref());
-                    }
-                    Action::SleepUntil(_) if self.link.is_lost() && !route.may_be_stored() => {
-                        return Err(LogError::NoMajority { shard });
-                    }
-                    Action::SleepUntil(until) => {
-                        let left = until.saturating_sub(env.clock.monotonic());
-                        env.clock.sleep(left).await;
-                    }
-                    Action::Done(result) => return result,
-                }
-            }
+            let mut results = forward(&self.link, shard, &[command], deadline).await;
+            results.pop().unwrap_or(Err(LogError::UnknownOutcome))
         })
     }
 
-    /// [`RemoteLog::submit`] tries until the deadline by itself.
     fn submit_all<'a>(
         &'a self,
         shard: ShardId,
@@ -396,8 +344,7 @@ impl ShardLog for RemoteLog {
         deadline: Duration,
         _env: &'a Env,
     ) -> BoxFuture<'a, Vec<Result<Reply, LogError>>> {
-        let each = |command| self.submit(shard, command, deadline);
-        Box::pin(join_all(commands.into_iter().map(each)))
+        Box::pin(async move { forward(&self.link, shard, &commands, deadline).await })
     }
 
     fn follow(&self, shard: ShardId) -> Box<dyn Following> {

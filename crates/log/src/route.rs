@@ -51,7 +51,7 @@ pub enum Outcome {
 }
 
 /// One submission on its way.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Route {
     shard: ShardId,
     targets: usize,
@@ -83,7 +83,7 @@ struct Round {
     hopeful: bool,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Next {
     Try,
     Wait(Duration),

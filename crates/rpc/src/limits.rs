@@ -30,6 +30,8 @@ pub(crate) const STREAM_PACKET_MAX: usize = 128;
 pub(crate) const STREAM_PACKET_SLACK: Duration = Duration::from_millis(50);
 /// Commands of one node that are on their way in the log of another; then no more are read from it.
 pub(crate) const SUBMISSIONS_MAX: usize = 16_384;
+/// Bytes of another node's packet after which they go to the log without the rest of it.
+pub(crate) const SUBMITTED_PACKET_BYTES: usize = 256 * 1024;
 /// Items that a subscription takes at once.
 pub(crate) const TAKE_ITEMS: usize = 256;
 /// Bytes of events that a subscription takes at once.

@@ -10,7 +10,7 @@ use futures_util::{
     future::Shared,
     stream::{self, BoxStream, StreamExt},
 };
-use halley_env::BoxFuture;
+use halley_env::{BoxFuture, Env};
 use halley_log::{Cluster, Following, LogError, ReadQuery, ShardLog, follow};
 use halley_shard::{Revision, ShardId};
 use tonic::{Request, Response, Status, Streaming};
@@ -32,6 +32,7 @@ pub(crate) struct Peer {
     deadline: Duration,
     guests: Arc<Guests>,
     leave: Leave,
+    env: Arc<Env>,
 }
 
 impl Peer {
@@ -40,12 +41,14 @@ impl Peer {
         deadline: Duration,
         guests: Arc<Guests>,
         leave: Leave,
+        env: Env,
     ) -> Self {
         Self {
             log,
             deadline,
             guests,
             leave,
+            env: Arc::new(env),
         }
     }
 

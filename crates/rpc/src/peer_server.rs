@@ -83,10 +83,11 @@ impl PeerServer {
         });
         let name = "peer listener";
         let served = (most, Some(Arc::clone(&guests)));
+        let own = env.clone();
         let listening = Listening::start(name, listener, tls, served, env, |incoming, leave| {
             let leave = leave.shared();
             let service =
-                peer_server::PeerServer::new(Peer::new(log, deadline, guests, leave.clone()))
+                peer_server::PeerServer::new(Peer::new(log, deadline, guests, leave.clone(), own))
                     .max_decoding_message_size(limits::PEER_MESSAGE_BYTES_MAX)
                     .max_encoding_message_size(limits::PEER_WINDOW_MESSAGE_BYTES_MAX);
             let router = builder()

@@ -4,6 +4,7 @@ pub(crate) mod certificates;
 mod cluster;
 mod crowded;
 mod follow;
+mod forwarding;
 mod held_back;
 mod hooks;
 mod identity;

@@ -2,6 +2,7 @@
 
 mod parting;
 mod submissions;
+mod waiting;
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -237,10 +238,22 @@ impl Upstream for GrpcUpstream {
         command: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Bytes, UpstreamError>> {
+        Box::pin(async move {
+            let answers = self.submit_all(cluster, shard, vec![command], deadline);
+            answers.await.pop().expect("an answer for each")
+        })
+    }
+
+    fn submit_all(
+        &self,
+        cluster: Cluster,
+        shard: ShardId,
+        commands: Vec<Bytes>,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Vec<Result<Bytes, UpstreamError>>> {
         // Queued when first polled, before anything is waited for: commands leave in that order.
         let target = target(cluster, shard);
-        let submissions = Arc::clone(&self.submissions);
-        Box::pin(async move { submissions.submit(target, command, deadline).await })
+        Box::pin(self.submissions.submit(target, commands, deadline))
     }
 
     fn read(

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use halley_env::{BoxFuture, Env};
+use halley_env::Env;
 use halley_shard::level;
 use metrics::{counter, gauge};
 use tokio::sync::{Notify, futures::Notified};
@@ -125,6 +125,9 @@ impl Link {
 
     /// The cluster, if it is known within `deadline`.
     pub(super) async fn formed_within(&self, deadline: Duration) -> Option<Cluster> {
+        if let Some(cluster) = self.cluster() {
+            return Some(cluster);
+        }
         tokio::select! {
             biased;
             cluster = self.formed() => Some(cluster),
@@ -140,7 +143,7 @@ impl Link {
     /// An answer within `patience`, or none.
     pub(super) async fn guarded<T>(
         &self,
-        call: BoxFuture<'_, Result<T, UpstreamError>>,
+        call: impl Future<Output = Result<T, UpstreamError>>,
         patience: Duration,
     ) -> Result<T, UpstreamError> {
         tokio::select! {

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use halley_shard::{
     Budget, ChannelName, ClusterId, Command, Content, Origin, ProducerId, Publication, Settings,
-    ShardCount, Stamp,
+    ShardCount, Stamp, codec,
 };
 
 use super::*;

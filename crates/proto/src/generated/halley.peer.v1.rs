@@ -69,6 +69,9 @@ pub struct SubmitRequest {
     /// Milliseconds within which an answer is of use.
     #[prost(uint64, tag = "4")]
     pub within_ms: u64,
+    /// The next request follows at once and belongs to the same packet. A node that does not know this takes each by itself.
+    #[prost(bool, tag = "5")]
+    pub with_next: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SubmitResponse {

@@ -1,10 +1,12 @@
-//! Commands of another node, handed to the log in the order in which they come.
+//! Commands of another node, handed to the log in the order in which they come, and in the packets in which they were sent.
 
-use std::{pin::Pin, time::Duration};
+use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, FuturesUnordered, StreamExt};
+use halley_env::BoxFuture;
 use halley_log::LogError;
-use halley_shard::codec;
+use halley_shard::{Reply, codec};
 use tonic::{Status, Streaming};
 
 use super::Peer;
@@ -17,77 +19,130 @@ struct Submitting {
     peer: Peer,
     /// `None` once the other node has said all.
     requests: Option<Streaming<peer::SubmitRequest>>,
-    on_their_way: FuturesUnordered<Pin<Box<dyn Future<Output = peer::SubmitResponse> + Send>>>,
+    /// The packet of which more is to come.
+    arriving: Option<Packet>,
+    on_their_way: FuturesUnordered<BoxFuture<'static, Vec<peer::SubmitResponse>>>,
+    /// How many commands these have.
+    away: usize,
 }
 
-/// The answers, each as soon as it is there.
+/// Commands that go to the log together.
+#[derive(Default)]
+struct Packet {
+    target: Option<peer::Target>,
+    within_ms: u64,
+    ids: Vec<u64>,
+    commands: Vec<Bytes>,
+    bytes: usize,
+}
+
+/// The answers, those of each packet as soon as they are there.
 pub(super) fn answers(
     peer: Peer,
     requests: Streaming<peer::SubmitRequest>,
 ) -> BoxStream<'static, Result<peer::SubmitResponse, Status>> {
-    let state = Submitting {
+    // It goes from answer to answer, and is large.
+    let state = Box::new(Submitting {
         peer,
         requests: Some(requests),
+        arriving: None,
         on_their_way: FuturesUnordered::new(),
-    };
+        away: 0,
+    });
     stream::unfold(state, |mut state| async move {
-        let answer = state.next().await?;
-        Some((answer, state))
+        let answers = state.next().await?;
+        Some((stream::iter(answers), state))
     })
+    .flatten()
     .boxed()
 }
 
 impl Submitting {
-    async fn next(&mut self) -> Option<Result<peer::SubmitResponse, Status>> {
+    async fn next(&mut self) -> Option<Vec<Result<peer::SubmitResponse, Status>>> {
         loop {
             if self.requests.is_none() && self.on_their_way.is_empty() {
                 return None;
             }
-            let room = self.on_their_way.len() < limits::SUBMISSIONS_MAX;
+            let room = self.away < limits::SUBMISSIONS_MAX;
             let requests = self.requests.as_mut().filter(|_| room);
             tokio::select! {
                 biased;
-                // Also what hands a new command to the log: before the next one is read.
-                Some(answer) = self.on_their_way.next() => return Some(Ok(answer)),
+                // Also what hands a new packet to the log: before the next one is read.
+                Some(answers) = self.on_their_way.next() => {
+                    self.away -= answers.len();
+                    return Some(answers.into_iter().map(Ok).collect());
+                }
                 request = receive(requests) => match request {
                     Ok(Some(request)) => self.take(request),
-                    Ok(None) => self.requests = None,
-                    Err(status) => return Some(Err(status)),
+                    Ok(None) => {
+                        self.requests = None;
+                        self.hand_on();
+                    }
+                    Err(status) => return Some(vec![Err(status)]),
                 },
             }
         }
     }
 
-    fn take(&self, request: peer::SubmitRequest) {
-        let peer = self.peer.clone();
-        self.on_their_way.push(Box::pin(async move {
-            let id = request.id;
-            let (outcome, without_majority) = outcome(&peer, request).await;
-            peer::SubmitResponse {
-                id,
-                outcome: Some(outcome),
-                without_majority,
-            }
-        }));
+    fn take(&mut self, request: peer::SubmitRequest) {
+        let (target, within_ms) = (request.target, request.within_ms);
+        let differs = |packet: &Packet| (packet.target, packet.within_ms) != (target, within_ms);
+        if self.arriving.as_ref().is_some_and(differs) {
+            self.hand_on();
+        }
+        let packet = self.arriving.get_or_insert_with(|| Packet {
+            target,
+            within_ms,
+            ..Packet::default()
+        });
+        packet.bytes += request.command.len();
+        packet.ids.push(request.id);
+        packet.commands.push(request.command);
+        let is_full = packet.ids.len() >= limits::STREAM_PACKET_MAX
+            || packet.bytes >= limits::SUBMITTED_PACKET_BYTES;
+        if is_full || !request.with_next {
+            self.hand_on();
+        }
+    }
+
+    /// Has what has arrived of a packet go to the log.
+    fn hand_on(&mut self) {
+        if let Some(packet) = self.arriving.take() {
+            self.away += packet.ids.len();
+            let submitting = submit(self.peer.clone(), packet);
+            self.on_their_way.push(Box::pin(submitting));
+        }
     }
 }
 
-/// What became of it, and whether that is because no majority is reached.
-async fn outcome(peer: &Peer, request: peer::SubmitRequest) -> (Outcome, bool) {
-    let shard = match peer.shard(request.target) {
+/// The answer to each command of `packet`.
+async fn submit(peer: Peer, packet: Packet) -> Vec<peer::SubmitResponse> {
+    let ids = packet.ids.into_iter();
+    let shard = match peer.shard(packet.target) {
         Ok(shard) => shard,
         Err(status) => {
             let reason = peer_status::reason(&status).unwrap_or(status.message());
-            return (Outcome::Refused(reason.to_owned()), false);
+            let refused = |id| peer::SubmitResponse {
+                id,
+                outcome: Some(Outcome::Refused(reason.to_owned())),
+                without_majority: false,
+            };
+            return ids.map(refused).collect();
         }
     };
-    let within = Duration::from_millis(request.within_ms).min(peer.deadline);
-    match peer.log.submit(shard, request.command, within).await {
-        Ok(reply) => (Outcome::Reply(codec::encode_reply(&reply)), false),
-        Err(error) => {
-            let without_majority = matches!(error, LogError::NoMajority { .. });
-            (Outcome::Error(error.encode()), without_majority)
-        }
+    let within = Duration::from_millis(packet.within_ms).min(peer.deadline);
+    let submitting = (peer.log).submit_all(shard, packet.commands, within, &peer.env);
+    ids.zip(submitting.await).map(answer).collect()
+}
+
+fn answer((id, result): (u64, Result<Reply, LogError>)) -> peer::SubmitResponse {
+    peer::SubmitResponse {
+        id,
+        without_majority: matches!(result, Err(LogError::NoMajority { .. })),
+        outcome: Some(match result {
+            Ok(reply) => Outcome::Reply(codec::encode_reply(&reply)),
+            Err(error) => Outcome::Error(error.encode()),
+        }),
     }
 }
 

@@ -10,15 +10,35 @@ use halley_log::{
     quotas::{QuotaConfig, Quotas},
 };
 use halley_shard::{ChannelName, Reply, Revision, ShardId, limits::BATCH_EVENTS_MAX};
+use tokio::sync::{Notify, RwLock};
 
 use super::*;
 use crate::limits::STREAM_PACKET_MAX;
 
 /// Notes how many commands it is given at a time.
 #[derive(Debug)]
-struct Counting {
-    log: Arc<MemoryLog>,
+pub(super) struct Counting {
+    pub(super) log: Arc<MemoryLog>,
     packets: Mutex<Vec<usize>>,
+    /// It was given a packet.
+    pub(super) given: Notify,
+    /// Packets wait while somebody holds it for writing.
+    pub(super) gate: RwLock<()>,
+}
+
+impl Counting {
+    pub(super) fn new(log: Arc<MemoryLog>) -> Arc<Self> {
+        Arc::new(Self {
+            log,
+            packets: Mutex::default(),
+            given: Notify::new(),
+            gate: RwLock::default(),
+        })
+    }
+
+    pub(super) fn packets(&self) -> Vec<usize> {
+        self.packets.lock().expect("no panic").clone()
+    }
 }
 
 impl ShardLog for Counting {
@@ -47,8 +67,12 @@ impl ShardLog for Counting {
         _: &'a Env,
     ) -> BoxFuture<'a, Vec<Result<Reply, LogError>>> {
         self.packets.lock().expect("no panic").push(commands.len());
-        let each = |command| self.submit(shard, command, deadline);
-        Box::pin(join_all(commands.into_iter().map(each)))
+        self.given.notify_one();
+        Box::pin(async move {
+            drop(self.gate.read().await);
+            let each = |command| self.submit(shard, command, deadline);
+            join_all(commands.into_iter().map(each)).await
+        })
     }
 
     fn follow(&self, shard: ShardId) -> Box<dyn Following> {
@@ -77,13 +101,10 @@ impl ShardLog for Counting {
 #[tokio::test]
 async fn publishes_that_come_together_go_together() {
     let log = memory(Settings::default());
-    let counting = Arc::new(Counting {
-        log: Arc::clone(&log),
-        packets: Mutex::default(),
-    });
+    let counting = Counting::new(Arc::clone(&log));
     let node = Node::over(counting.clone(), log, GrpcConfig::default()).await;
     stream::publish_many(&node).await;
-    let packets = counting.packets.lock().expect("no panic").clone();
+    let packets = counting.packets();
     assert!(packets.len() < 3_000 / 10, "{packets:?}");
     assert!(packets.iter().all(|count| *count <= STREAM_PACKET_MAX));
     node.stop().await;

@@ -3,25 +3,24 @@
 //! Invariant: whoever waits for an answer is told when the stream that its command was queued on ends.
 
 use std::{
-    collections::BTreeMap,
     fmt,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
 use halley_env::{Spawn, Task, TokioSpawn};
 use halley_log::{LogError, UpstreamError};
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, transport::Channel};
 
+use super::waiting::{Answer, Waiting};
 use crate::{
     peer_status,
     proto::peer::{self, peer_client::PeerClient, submit_response::Outcome},
 };
-
-type Answer = Result<Bytes, UpstreamError>;
 
 /// How much earlier than its caller stops listening the upstream is to answer, at most.
 const RETURN_MAX: Duration = Duration::from_millis(100);
@@ -36,15 +35,34 @@ pub(super) struct Submissions {
 
 /// One stream; dropping it ends it.
 struct Stream {
-    /// As bounded as the callers' submissions are.
-    requests: mpsc::UnboundedSender<peer::SubmitRequest>,
+    /// Each with the id of its first command. As bounded as the callers' submissions are.
+    packets: mpsc::UnboundedSender<(u64, Packet)>,
     next_id: u64,
     waiting: Arc<Waiting>,
     reader: Task,
 }
 
-/// Who waits for which answer; `None` once the stream has ended.
-struct Waiting(Mutex<Option<BTreeMap<u64, oneshot::Sender<Answer>>>>);
+/// Commands that go together.
+struct Packet {
+    target: peer::Target,
+    commands: Vec<Bytes>,
+    within_ms: u64,
+}
+
+impl Packet {
+    /// Its messages, with the ids from `first` on.
+    fn requests(self, first: u64) -> impl Iterator<Item = peer::SubmitRequest> {
+        let end = first + self.commands.len() as u64;
+        let each = (first..).zip(self.commands);
+        each.map(move |(id, command)| peer::SubmitRequest {
+            target: Some(self.target),
+            command,
+            id,
+            within_ms: self.within_ms,
+            with_next: id + 1 < end,
+        })
+    }
+}
 
 impl Submissions {
     pub(super) fn new(client: PeerClient<Channel>) -> Self {
@@ -60,67 +78,62 @@ impl Submissions {
     pub(super) fn close_stream(&self) {
         let stream = lock(&self.stream).take();
         let mut closed = lock(&self.closed);
-        closed.retain(|(waiting, _)| lock(&waiting.0).is_some());
+        closed.retain(|(waiting, _)| !waiting.has_ended());
         closed.extend(stream.map(|stream| (stream.waiting, stream.reader)));
     }
 
-    /// Sends a command and waits for its answer.
+    /// Sends `commands` as one packet and waits for their answers, one for each.
     pub(super) async fn submit(
         &self,
         target: peer::Target,
-        command: Bytes,
+        commands: Vec<Bytes>,
         deadline: Duration,
-    ) -> Answer {
-        let left = deadline.saturating_sub(RETURN_MAX.min(deadline / 10));
-        let within_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
-        let request = peer::SubmitRequest {
-            target: Some(target),
-            command,
-            id: 0,
-            within_ms,
-        };
-        let (waiting, id, answer) = self.queue(request);
-        match tokio::time::timeout(deadline, answer).await {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(_)) => Err(UpstreamError::NoAnswer("the stream has ended".to_owned())),
-            Err(_) => {
-                waiting.forget(id);
-                Err(UpstreamError::NoAnswer(format!(
-                    "none within {} ms",
-                    deadline.as_millis()
-                )))
-            }
+    ) -> Vec<Answer> {
+        let count = commands.len();
+        if count == 0 {
+            return Vec::new();
         }
+        let left = deadline.saturating_sub(RETURN_MAX.min(deadline / 10));
+        let (waiting, first, mut answers) = self.queue(Packet {
+            target,
+            commands,
+            within_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX),
+        });
+        let answers = match tokio::time::timeout(deadline, &mut answers).await {
+            Ok(answers) => answers,
+            Err(_) => {
+                let late = format!("none within {} ms", deadline.as_millis());
+                waiting.give_up(first, &UpstreamError::NoAnswer(late));
+                answers.await
+            }
+        };
+        let ended = || UpstreamError::NoAnswer("the stream has ended".to_owned());
+        answers.unwrap_or_else(|_| vec![Err(ended()); count])
     }
 
-    /// Numbers and queues a request on the stream, on a new one if there is none.
-    fn queue(
-        &self,
-        mut request: peer::SubmitRequest,
-    ) -> (Arc<Waiting>, u64, oneshot::Receiver<Answer>) {
+    /// Numbers and queues a packet on the stream, on a new one if there is none.
+    fn queue(&self, packet: Packet) -> (Arc<Waiting>, u64, oneshot::Receiver<Vec<Answer>>) {
         let mut place = lock(&self.stream);
         loop {
             let stream = place.get_or_insert_with(|| self.open());
-            let (told, answer) = oneshot::channel();
-            request.id = stream.next_id;
-            if stream.waiting.add(request.id, told) {
-                stream.next_id += 1;
-                let (waiting, id) = (Arc::clone(&stream.waiting), request.id);
+            let (first, count) = (stream.next_id, packet.commands.len());
+            if let Some(answers) = stream.waiting.add(first, count) {
+                stream.next_id += count as u64;
                 // The reader, which outlives the receiving end, has just said that it is there.
-                let _ended = stream.requests.send(request);
-                return (waiting, id, answer);
+                let _ended = stream.packets.send((first, packet));
+                return (Arc::clone(&stream.waiting), first, answers);
             }
             *place = None;
         }
     }
 
     fn open(&self) -> Stream {
-        let (requests, queued) = mpsc::unbounded_channel();
-        let waiting = Arc::new(Waiting(Mutex::new(Some(BTreeMap::new()))));
+        let (packets, queued) = mpsc::unbounded_channel();
+        let waiting = Arc::new(Waiting::new());
         let reading = read(self.client.clone(), queued, Arc::clone(&waiting));
         let reader = TokioSpawn.spawn("submissions to an upstream", Box::pin(reading));
         Stream {
-            requests,
+            packets,
             next_id: 1,
             waiting,
             reader,
@@ -137,10 +150,12 @@ impl fmt::Debug for Submissions {
 /// Opens the stream and hands its answers to whoever waits for them, until it ends.
 async fn read(
     mut client: PeerClient<Channel>,
-    queued: mpsc::UnboundedReceiver<peer::SubmitRequest>,
+    queued: mpsc::UnboundedReceiver<(u64, Packet)>,
     waiting: Arc<Waiting>,
 ) {
-    let ended = match client.submit(UnboundedReceiverStream::new(queued)).await {
+    let packets = UnboundedReceiverStream::new(queued);
+    let requests = packets.flat_map(|(first, packet)| stream::iter(packet.requests(first)));
+    let ended = match client.submit(requests).await {
         Ok(answers) => {
             let mut answers = answers.into_inner();
             loop {
@@ -174,39 +189,6 @@ fn to_answer(answer: peer::SubmitResponse) -> Answer {
         None => Err(UpstreamError::NoAnswer(
             "an answer of a kind unknown here".to_owned(),
         )),
-    }
-}
-
-impl Waiting {
-    /// Whether the stream was there to be waited for.
-    fn add(&self, id: u64, told: oneshot::Sender<Answer>) -> bool {
-        lock(&self.0)
-            .as_mut()
-            .map(|waiting| waiting.insert(id, told))
-            .is_some()
-    }
-
-    fn forget(&self, id: u64) {
-        if let Some(waiting) = &mut *lock(&self.0) {
-            waiting.remove(&id);
-        }
-    }
-
-    fn tell(&self, id: u64, answer: Answer) {
-        let told = lock(&self.0)
-            .as_mut()
-            .and_then(|waiting| waiting.remove(&id));
-        if let Some(told) = told {
-            // Whoever has stopped waiting does not want to know.
-            let _unwanted = told.send(answer);
-        }
-    }
-
-    fn end(&self, error: &UpstreamError) {
-        let all = lock(&self.0).take();
-        for told in all.into_iter().flat_map(BTreeMap::into_values) {
-            let _unwanted = told.send(Err(error.clone()));
-        }
     }
 }
 

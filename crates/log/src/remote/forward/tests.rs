@@ -1,0 +1,135 @@
+//! What is sent again of a packet, and what each of its commands is told.
+
+use std::{
+    collections::VecDeque,
+    future::{pending, ready},
+    sync::{Arc, Mutex},
+};
+
+use halley_env::Env;
+use halley_shard::{ClusterId, Revision, ShardCount};
+
+use super::*;
+use crate::{FollowEnd, RemoteLog, ShardLog as _, Upstream, UpstreamFollow};
+
+type Answer = Result<Bytes, UpstreamError>;
+
+const SHARD: ShardId = ShardId::new(0);
+const FULL: LogError = LogError::Overloaded {
+    what: "proposals",
+    value: 1,
+    limit: 1,
+};
+
+/// Gives commands its answers in turn; once they are used up, it has no room.
+#[derive(Debug)]
+struct Scripted {
+    answers: Mutex<VecDeque<Answer>>,
+    /// The commands of each attempt, a letter each.
+    packets: Mutex<Vec<String>>,
+}
+
+impl Upstream for Scripted {
+    fn hello(&self, _: Duration) -> BoxFuture<'_, Result<Cluster, UpstreamError>> {
+        Box::pin(ready(Ok(Cluster {
+            id: ClusterId::new(1),
+            shards: ShardCount::new(1).unwrap(),
+        })))
+    }
+
+    fn submit(&self, _: Cluster, _: ShardId, _: Bytes, _: Duration) -> BoxFuture<'_, Answer> {
+        let answer = self.answers.lock().unwrap().pop_front();
+        Box::pin(ready(answer.unwrap_or(Err(FULL.into()))))
+    }
+
+    fn submit_all(
+        &self,
+        cluster: Cluster,
+        shard: ShardId,
+        commands: Vec<Bytes>,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Vec<Answer>> {
+        let letters = String::from_utf8(commands.concat()).unwrap();
+        self.packets.lock().unwrap().push(letters);
+        let each = |command| self.submit(cluster, shard, command, deadline);
+        Box::pin(join_all(commands.into_iter().map(each)))
+    }
+
+    fn read(
+        &self,
+        _: Cluster,
+        _: ShardId,
+        _: Bytes,
+        _: Revision,
+        _: Duration,
+    ) -> BoxFuture<'_, Answer> {
+        Box::pin(pending())
+    }
+
+    fn barrier(
+        &self,
+        _: Cluster,
+        _: ShardId,
+        _: Duration,
+    ) -> BoxFuture<'_, Result<Revision, UpstreamError>> {
+        Box::pin(pending())
+    }
+
+    fn follow(
+        &self,
+        _: Cluster,
+        _: ShardId,
+    ) -> BoxFuture<'_, Result<Box<dyn UpstreamFollow>, FollowEnd>> {
+        Box::pin(pending())
+    }
+}
+
+fn done() -> Bytes {
+    codec::encode_reply(&Reply::Done)
+}
+
+fn lost() -> UpstreamError {
+    UpstreamError::NoAnswer("lost".into())
+}
+
+/// What becomes of a command for each of the `letters`, and which packets were sent for that.
+async fn forwarded(letters: &str, answers: Vec<Answer>) -> (Results, Vec<String>) {
+    let upstream = Arc::new(Scripted {
+        answers: Mutex::new(answers.into()),
+        packets: Mutex::default(),
+    });
+    let env = Env::system();
+    let log = RemoteLog::new(vec![upstream.clone()], env.clone());
+    let commands = letters.bytes().map(|letter| vec![letter].into()).collect();
+    let deadline = Duration::from_secs(1);
+    let results = log.submit_all(SHARD, commands, deadline, &env).await;
+    let packets = upstream.packets.lock().unwrap().clone();
+    (results, packets)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_packet_that_was_lost_is_sent_again_as_a_whole() {
+    let answers = [vec![Err(lost()); 3], vec![Ok(done()); 3]].concat();
+    let (results, packets) = forwarded("abc", answers).await;
+    assert_eq!(results, vec![Ok(Reply::Done); 3]);
+    assert_eq!(packets, ["abc", "abc"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_what_has_no_answer_is_sent_again() {
+    let answers = vec![Ok(done()), Err(lost()), Err(FULL.into()), Ok(done())];
+    let (results, packets) = forwarded("abc", answers).await;
+    assert_eq!(results, [Ok(Reply::Done), Ok(Reply::Done), Err(FULL)]);
+    assert_eq!(packets, ["abc", "b"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_may_be_stored_is_not_refused_after_its_packet_was_divided() {
+    let (results, _) = forwarded("ab", vec![Err(lost()), Err(lost()), Ok(done())]).await;
+    assert_eq!(results, [Ok(Reply::Done), Err(LogError::UnknownOutcome)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_commands_have_no_results() {
+    assert_eq!(forwarded("", Vec::new()).await.0, []);
+}
