@@ -325,15 +325,27 @@ mod tests {
 
     const OPEN: &[u8] = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n7\r\nid: c\n\n\r\n";
     const END: &[u8] = b"0\r\n\r\n";
+    const PATIENCE: Timespec = Timespec {
+        tv_sec: 60,
+        tv_nsec: 0,
+    };
+
+    fn wait_until(socket: &impl std::os::fd::AsFd, ready: PollFlags) {
+        let found = poll(&mut [PollFd::new(socket, ready)], Some(&PATIENCE));
+        assert_eq!(found, Ok(1), "waited for {ready:?}");
+    }
 
     /// Waits until the one reader's socket is `ready`, and has the crowd hear what `epoll` then reports.
     fn hear_when(crowd: &mut Crowd, ready: PollFlags) {
-        poll(&mut [PollFd::new(&crowd.seats[0].socket, ready)], None).expect("waits");
+        wait_until(&crowd.seats[0].socket, ready);
         let mut events: Vec<epoll::Event> = Vec::with_capacity(1);
         let room = rustix::buffer::spare_capacity(&mut events);
         // A reset follows an end here, so `epoll` should have nothing to report.
         let moment = Timespec::try_from(Duration::from_millis(50)).expect("a time");
-        let at_most = ready.contains(PollFlags::HUP).then_some(&moment);
+        let at_most = ready
+            .contains(PollFlags::HUP)
+            .then_some(&moment)
+            .or(Some(&PATIENCE));
         epoll::wait(crowd.epoll(), room, at_most).expect("waits");
         for _ in events {
             crowd.hear(0, true, &mut Vec::new()).expect("goes on");
@@ -341,6 +353,7 @@ mod tests {
     }
 
     fn let_in(crowd: &mut Crowd, listener: &TcpListener) -> TcpStream {
+        wait_until(listener, PollFlags::IN);
         let (mut server, _) = listener.accept().expect("a reader");
         server.write_all(OPEN).expect("writes");
         hear_when(crowd, PollFlags::IN);
