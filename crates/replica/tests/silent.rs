@@ -66,6 +66,29 @@ async fn a_silent_follower_does_not_prolong_a_hand_over() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_silent_follower_is_not_tried_where_the_connection_to_the_leader_breaks() {
+    let (cluster, leader) = running(3, 5).await;
+    let (gone, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.net.silence(&cluster.address(gone));
+    // Its silence is known by then.
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(
+        cluster.leaders(other).await[1].0,
+        cluster.places[leader].name
+    );
+    let breaking = async {
+        sleep(Duration::from_millis(100)).await;
+        let (from, to) = (cluster.address(other), cluster.address(leader));
+        cluster.net.refuse(&from, &to);
+        sleep(Duration::from_millis(30)).await;
+        cluster.net.heal();
+    };
+    let gone = [gone];
+    let (took, ()) = tokio::join!(longest_wait(&cluster, &gone), breaking);
+    assert!(took < Timing::default().election_min, "{took:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn many_quiet_shards_are_handed_over_beside_a_silent_follower() {
     // Both have all entries, and either may be asked first.
     for (silent, other) in [(1, 2), (2, 1)] {
@@ -78,7 +101,9 @@ async fn many_quiet_shards_are_handed_over_beside_a_silent_follower() {
             let leaders = cluster.leaders(other).await;
             leaders.iter().filter(|(leader, _)| leader == name).count()
         };
+        let began = Instant::now();
         while led().await < 4 {
+            assert!(began.elapsed().as_secs() < 300, "leaderships are spread");
             sleep(Duration::from_secs(1)).await;
         }
         sleep(Duration::from_millis(200)).await;

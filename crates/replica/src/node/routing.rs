@@ -109,7 +109,6 @@ impl Node {
         );
         // Nobody is tried twice on another's word before a wait: hints may be older than what they speak of.
         let mut tried: Vec<Target> = Vec::new();
-        let group = shard.group.id();
         loop {
             match route.action(clock.monotonic()) {
                 Action::Done(result) => return result.map(|reply| vec![reply]),
@@ -120,8 +119,7 @@ impl Node {
                         route.lead(first(known));
                     }
                 }
-                // Whoever leads could not bring it through: it would be neither stored nor refused.
-                Action::Try { .. } if self.reach.is_alone(group) => {
+                Action::Try { target, .. } if !self.is_worth_trying(&shard, targets[target.0]) => {
                     let rng = self.env.rng.as_ref();
                     route.outcome(Outcome::NotReached, clock.monotonic(), rng);
                 }
@@ -147,6 +145,16 @@ impl Node {
                 }
             }
         }
+    }
+
+    /// Whether a packet should be sent `to` this node now.
+    fn is_worth_trying(&self, shard: &Shard, to: NodeId) -> bool {
+        // Whoever leads could not bring it through: it would be neither stored nor refused.
+        if self.reach.is_alone(shard.group.id()) {
+            return false;
+        }
+        // A machine that is gone would hold it for a whole attempt.
+        shard.group.leader() == Some(to) || self.answering_nodes().contains(&to)
     }
 
     /// Waits `until` then, or for another leader than the `known` one; who is known then.
