@@ -120,6 +120,7 @@ impl Node {
                     }
                 }
                 Action::Try { target, .. } if !self.is_worth_trying(&shard, targets[target.0]) => {
+                    tried.push(target);
                     let rng = self.env.rng.as_ref();
                     route.outcome(Outcome::NotReached, clock.monotonic(), rng);
                 }
