@@ -33,5 +33,7 @@ pub use publisher::{
     Admission, BatchError, BatchItem, DeleteOutcome, PublishError, Publisher, Stream,
 };
 pub use read::{HistoryStart, ReadAnswer, ReadQuery};
-pub use remote::{Decisions, RemoteLog, Upstream, UpstreamError, UpstreamFollow, UpstreamStanding};
+pub use remote::{
+    Decisions, Patience, RemoteLog, Upstream, UpstreamError, UpstreamFollow, UpstreamStanding,
+};
 pub use shard_log::{Cluster, FollowEnd, Following, LogError, ShardLog};

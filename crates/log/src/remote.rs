@@ -21,7 +21,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use halley_env::{BoxFuture, Env, Task};
+use halley_env::{BoxFuture, Clock, Env, Task};
 use halley_shard::{Reply, Revision, ShardId, level};
 use thiserror::Error;
 
@@ -72,17 +72,21 @@ pub trait Upstream: Debug + Send + Sync + 'static {
         command: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Bytes, UpstreamError>>;
-    /// The same of several commands, which set out in their order, and as one packet where the transport can do that; an answer
-    /// for each.
-    fn submit_all(
-        &self,
+    /// The same of several commands, which set out in their order, and as one packet where the transport can do that. It
+    /// completes within `patience`, with an answer for each.
+    fn submit_all<'a>(
+        &'a self,
         cluster: Cluster,
         shard: ShardId,
         commands: Vec<Bytes>,
-        deadline: Duration,
-    ) -> BoxFuture<'_, Vec<Result<Bytes, UpstreamError>>> {
-        let each = |command| self.submit(cluster, shard, command, deadline);
-        Box::pin(join_all(commands.into_iter().map(each)))
+        patience: Patience,
+        clock: &'a dyn Clock,
+    ) -> BoxFuture<'a, Vec<Result<Bytes, UpstreamError>>> {
+        let each = commands.into_iter().map(|command| async move {
+            let call = self.submit(cluster, shard, command, patience.attempt);
+            link::guarded(call, patience.attempt, clock).await
+        });
+        Box::pin(join_all(each))
     }
     /// Reads there; question and answer are bytes of this crate ([`ReadQuery::encode`],
     /// [`ReadAnswer::encode`]).
@@ -107,6 +111,16 @@ pub trait Upstream: Debug + Send + Sync + 'static {
         cluster: Cluster,
         shard: ShardId,
     ) -> BoxFuture<'_, Result<Box<dyn UpstreamFollow>, FollowEnd>>;
+}
+
+/// How long the answers to commands are waited for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Patience {
+    /// How long the upstream has for them.
+    pub attempt: Duration,
+    /// How long they may take altogether where the upstream goes on answering others, as on a full line: copies of them would
+    /// only fill it more.
+    pub queued: Duration,
 }
 
 /// How things stand in an upstream's cluster.

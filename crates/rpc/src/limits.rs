@@ -30,8 +30,12 @@ pub(crate) const STREAM_PACKET_MAX: usize = 128;
 pub(crate) const STREAM_PACKET_SLACK: Duration = Duration::from_millis(50);
 /// Commands of one node that are on their way in the log of another; then no more are read from it.
 pub(crate) const SUBMISSIONS_MAX: usize = 16_384;
-/// Bytes of another node's packet after which they go to the log without the rest of it.
+/// Bytes of another node's commands that go to the log together, unless it is a single one: what fits a replica's entry.
 pub(crate) const SUBMITTED_PACKET_BYTES: usize = 256 * 1024;
+/// Bytes of commands that wait to be sent to an upstream; then no more are taken.
+pub(crate) const UNSENT_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// What each of them is charged beyond its bytes.
+pub(crate) const UNSENT_OVERHEAD_BYTES: usize = 128;
 /// Items that a subscription takes at once.
 pub(crate) const TAKE_ITEMS: usize = 256;
 /// Bytes of events that a subscription takes at once.

@@ -1,6 +1,6 @@
 //! The service that other nodes call: a shard's log, as bytes.
 
-mod submissions;
+pub(crate) mod submissions;
 
 use std::{sync::Arc, time::Duration};
 
@@ -139,7 +139,7 @@ impl peer_server::Peer for Peer {
         self.guests.admit(&request)?;
         Ok(Response::new(submissions::answers(
             self.clone(),
-            request.into_inner(),
+            request.into_inner().boxed(),
         )))
     }
 

@@ -8,9 +8,9 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::StreamExt;
-use halley_env::BoxFuture;
+use halley_env::{BoxFuture, Clock};
 use halley_log::{
-    Cluster, Decisions, FollowEnd, LogError, Upstream, UpstreamError, UpstreamFollow,
+    Cluster, Decisions, FollowEnd, LogError, Patience, Upstream, UpstreamError, UpstreamFollow,
     UpstreamStanding, revocations::Revocations,
 };
 use halley_net::{ClientSide, TlsError};
@@ -239,21 +239,27 @@ impl Upstream for GrpcUpstream {
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Bytes, UpstreamError>> {
         Box::pin(async move {
-            let answers = self.submit_all(cluster, shard, vec![command], deadline);
+            let patience = Patience {
+                attempt: deadline,
+                queued: deadline,
+            };
+            let target = target(cluster, shard);
+            let answers = self.submissions.submit(target, vec![command], patience);
             answers.await.pop().expect("an answer for each")
         })
     }
 
-    fn submit_all(
-        &self,
+    fn submit_all<'a>(
+        &'a self,
         cluster: Cluster,
         shard: ShardId,
         commands: Vec<Bytes>,
-        deadline: Duration,
-    ) -> BoxFuture<'_, Vec<Result<Bytes, UpstreamError>>> {
+        patience: Patience,
+        _: &'a dyn Clock,
+    ) -> BoxFuture<'a, Vec<Result<Bytes, UpstreamError>>> {
         // Queued when first polled, before anything is waited for: commands leave in that order.
         let target = target(cluster, shard);
-        Box::pin(self.submissions.submit(target, commands, deadline))
+        Box::pin(self.submissions.submit(target, commands, patience))
     }
 
     fn read(

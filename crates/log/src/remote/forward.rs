@@ -10,7 +10,7 @@ use futures_util::{FutureExt as _, future::join_all};
 use halley_env::BoxFuture;
 use halley_shard::{Reply, ShardId, codec};
 
-use super::{UpstreamError, link::Link};
+use super::{Patience, UpstreamError, link::Link};
 use crate::{
     Cluster, LogError,
     route::{Action, Outcome, Route, Target},
@@ -37,6 +37,7 @@ pub(super) async fn forward(
         link,
         cluster,
         shard,
+        ends: begun.saturating_add(deadline),
     };
     forwarding.along(route, commands).await
 }
@@ -46,6 +47,7 @@ struct Forwarding<'a> {
     link: &'a Link,
     cluster: Cluster,
     shard: ShardId,
+    ends: Duration,
 }
 
 impl<'a> Forwarding<'a> {
@@ -64,7 +66,7 @@ impl<'a> Forwarding<'a> {
                         return outcomes.into_iter().flatten().map(Ok).collect();
                     }
                     if outcomes.iter().any(|outcome| *outcome != outcomes[0]) {
-                        return self.apart(route, commands, outcomes).await;
+                        return self.apart(&route, commands, &outcomes).await;
                     }
                     if let Some(Err(outcome)) = outcomes.pop() {
                         route.outcome(outcome, env.clock.monotonic(), env.rng.as_ref());
@@ -83,22 +85,25 @@ impl<'a> Forwarding<'a> {
         vec![of_all; commands.len()]
     }
 
-    /// Goes on after an attempt with different `outcomes`: each command that has no reply on a route of its own.
+    /// Goes on after an attempt with different `outcomes`: neighbours that have the same one stay together.
     fn apart(
         self,
-        route: Route,
-        commands: &'a [Bytes],
-        outcomes: Vec<Result<Reply, Outcome>>,
+        route: &Route,
+        mut commands: &'a [Bytes],
+        outcomes: &[Result<Reply, Outcome>],
     ) -> BoxFuture<'a, Results> {
         let env = self.link.env();
-        let routes = std::iter::repeat_n(route, commands.len());
-        let each = commands.chunks(1).zip(outcomes).zip(routes);
-        let each = each.map(|((command, outcome), mut route)| async move {
-            match outcome {
-                Ok(reply) => vec![Ok(reply)],
-                Err(outcome) => {
-                    route.outcome(outcome, env.clock.monotonic(), env.rng.as_ref());
-                    self.along(route, command).await
+        let each = outcomes.chunk_by(PartialEq::eq).map(|same| {
+            let together;
+            (together, commands) = commands.split_at(same.len());
+            let (outcome, mut route) = (same[0].clone(), route.clone());
+            async move {
+                match outcome {
+                    Ok(reply) => vec![Ok(reply); together.len()],
+                    Err(outcome) => {
+                        route.outcome(outcome, env.clock.monotonic(), env.rng.as_ref());
+                        self.along(route, together).await
+                    }
                 }
             }
         });
@@ -110,12 +115,15 @@ impl<'a> Forwarding<'a> {
         self,
         commands: &[Bytes],
         Target(index): Target,
-        patience: Duration,
+        attempt: Duration,
     ) -> Vec<Result<Reply, Outcome>> {
         let upstream = self.link.upstream(index);
-        let call = upstream.submit_all(self.cluster, self.shard, commands.to_vec(), patience);
-        let answers = self.link.guarded(call.map(Ok), patience).await;
-        let answers = answers.unwrap_or_else(|silence| vec![Err(silence); commands.len()]);
+        let clock = self.link.env().clock.as_ref();
+        let queued = self.ends.saturating_sub(clock.monotonic());
+        let patience = Patience { attempt, queued };
+        let call =
+            upstream.submit_all(self.cluster, self.shard, commands.to_vec(), patience, clock);
+        let answers = call.await;
         let failed = |error| {
             self.link.failed(index, &error);
             match error {

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use halley_env::Env;
+use halley_env::{BoxFuture, Clock, Env};
 use halley_shard::level;
 use metrics::{counter, gauge};
 use tokio::sync::{Notify, futures::Notified};
@@ -143,16 +143,10 @@ impl Link {
     /// An answer within `patience`, or none.
     pub(super) async fn guarded<T>(
         &self,
-        call: impl Future<Output = Result<T, UpstreamError>>,
+        call: BoxFuture<'_, Result<T, UpstreamError>>,
         patience: Duration,
     ) -> Result<T, UpstreamError> {
-        tokio::select! {
-            biased;
-            result = call => result,
-            () = self.env.clock.sleep(patience + GRACE) => {
-                Err(UpstreamError::NoAnswer("silence".into()))
-            }
-        }
+        guarded(call, patience, self.env.clock.as_ref()).await
     }
 
     /// Takes note of a failed call: unless the upstream itself answered, another one is looked for.
@@ -388,6 +382,19 @@ impl Link {
         self.state
             .lock()
             .expect("nobody panics while holding the link's state")
+    }
+}
+
+/// An answer within `patience` by this `clock`, or none.
+pub(super) async fn guarded<T>(
+    call: BoxFuture<'_, Result<T, UpstreamError>>,
+    patience: Duration,
+    clock: &dyn Clock,
+) -> Result<T, UpstreamError> {
+    tokio::select! {
+        biased;
+        result = call => result,
+        () = clock.sleep(patience + GRACE) => Err(UpstreamError::NoAnswer("silence".into())),
     }
 }
 

@@ -1,13 +1,13 @@
 //! Commands of another node, handed to the log in the order in which they come, and in the packets in which they were sent.
 
-use std::time::Duration;
+use std::{future::ready, time::Duration};
 
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, FuturesUnordered, StreamExt};
 use halley_env::BoxFuture;
 use halley_log::LogError;
 use halley_shard::{Reply, codec};
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use super::Peer;
 use crate::{
@@ -15,10 +15,12 @@ use crate::{
     proto::peer::{self, submit_response::Outcome},
 };
 
+type Requests = BoxStream<'static, Result<peer::SubmitRequest, Status>>;
+
 struct Submitting {
     peer: Peer,
     /// `None` once the other node has said all.
-    requests: Option<Streaming<peer::SubmitRequest>>,
+    requests: Option<Requests>,
     /// The packet of which more is to come.
     arriving: Option<Packet>,
     on_their_way: FuturesUnordered<BoxFuture<'static, Vec<peer::SubmitResponse>>>,
@@ -37,9 +39,9 @@ struct Packet {
 }
 
 /// The answers, those of each packet as soon as they are there.
-pub(super) fn answers(
+pub(crate) fn answers(
     peer: Peer,
-    requests: Streaming<peer::SubmitRequest>,
+    requests: Requests,
 ) -> BoxStream<'static, Result<peer::SubmitResponse, Status>> {
     // It goes from answer to answer, and is large.
     let state = Box::new(Submitting {
@@ -80,14 +82,20 @@ impl Submitting {
                     }
                     Err(status) => return Some(vec![Err(status)]),
                 },
+                // On a slow line the rest may take long, and the other node goes by the answers that it gets.
+                () = ready(()), if self.arriving.is_some() => self.hand_on(),
             }
         }
     }
 
     fn take(&mut self, request: peer::SubmitRequest) {
         let (target, within_ms) = (request.target, request.within_ms);
-        let differs = |packet: &Packet| (packet.target, packet.within_ms) != (target, within_ms);
-        if self.arriving.as_ref().is_some_and(differs) {
+        let fits = |packet: &Packet| {
+            (packet.target, packet.within_ms) == (target, within_ms)
+                && packet.ids.len() < limits::STREAM_PACKET_MAX
+                && packet.bytes + request.command.len() <= limits::SUBMITTED_PACKET_BYTES
+        };
+        if !self.arriving.as_ref().is_none_or(fits) {
             self.hand_on();
         }
         let packet = self.arriving.get_or_insert_with(|| Packet {
@@ -98,9 +106,7 @@ impl Submitting {
         packet.bytes += request.command.len();
         packet.ids.push(request.id);
         packet.commands.push(request.command);
-        let is_full = packet.ids.len() >= limits::STREAM_PACKET_MAX
-            || packet.bytes >= limits::SUBMITTED_PACKET_BYTES;
-        if is_full || !request.with_next {
+        if !request.with_next {
             self.hand_on();
         }
     }
@@ -147,11 +153,9 @@ fn answer((id, result): (u64, Result<Reply, LogError>)) -> peer::SubmitResponse 
 }
 
 /// The next request, if any is to be read.
-async fn receive(
-    requests: Option<&mut Streaming<peer::SubmitRequest>>,
-) -> Result<Option<peer::SubmitRequest>, Status> {
+async fn receive(requests: Option<&mut Requests>) -> Result<Option<peer::SubmitRequest>, Status> {
     match requests {
-        Some(requests) => requests.message().await,
+        Some(requests) => requests.next().await.transpose(),
         None => std::future::pending().await,
     }
 }

@@ -4,21 +4,24 @@
 
 use std::{
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use halley_env::{Spawn, Task, TokioSpawn};
-use halley_log::{LogError, UpstreamError};
-use tokio::sync::{mpsc, oneshot};
+use halley_log::{LogError, Patience, UpstreamError};
+use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, transport::Channel};
 
-use super::waiting::{Answer, Waiting};
+use super::waiting::{Answer, Awaited, Waiting};
 use crate::{
-    peer_status,
+    limits, peer_status,
     proto::peer::{self, peer_client::PeerClient, submit_response::Outcome},
 };
 
@@ -35,8 +38,10 @@ pub(super) struct Submissions {
 
 /// One stream; dropping it ends it.
 struct Stream {
-    /// Each with the id of its first command. As bounded as the callers' submissions are.
+    /// Each with the id of its first command.
     packets: mpsc::UnboundedSender<(u64, Packet)>,
+    /// What these cost; no more are taken beyond [`limits::UNSENT_BYTES_MAX`].
+    unsent: Arc<AtomicUsize>,
     next_id: u64,
     waiting: Arc<Waiting>,
     reader: Task,
@@ -50,6 +55,12 @@ struct Packet {
 }
 
 impl Packet {
+    /// About the memory that it takes while it waits.
+    fn cost(&self) -> usize {
+        let bytes: usize = self.commands.iter().map(Bytes::len).sum();
+        bytes + self.commands.len() * limits::UNSENT_OVERHEAD_BYTES
+    }
+
     /// Its messages, with the ids from `first` on.
     fn requests(self, first: u64) -> impl Iterator<Item = peer::SubmitRequest> {
         let end = first + self.commands.len() as u64;
@@ -87,41 +98,48 @@ impl Submissions {
         &self,
         target: peer::Target,
         commands: Vec<Bytes>,
-        deadline: Duration,
+        patience: Patience,
     ) -> Vec<Answer> {
         let count = commands.len();
         if count == 0 {
             return Vec::new();
         }
-        let left = deadline.saturating_sub(RETURN_MAX.min(deadline / 10));
-        let (waiting, first, mut answers) = self.queue(Packet {
+        let attempt = patience.attempt;
+        let left = attempt.saturating_sub(RETURN_MAX.min(attempt / 10));
+        let queued = self.queue(Packet {
             target,
             commands,
             within_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX),
         });
-        let answers = match tokio::time::timeout(deadline, &mut answers).await {
-            Ok(answers) => answers,
-            Err(_) => {
-                let late = format!("none within {} ms", deadline.as_millis());
-                waiting.give_up(first, &UpstreamError::NoAnswer(late));
-                answers.await
-            }
-        };
-        let ended = || UpstreamError::NoAnswer("the stream has ended".to_owned());
-        answers.unwrap_or_else(|_| vec![Err(ended()); count])
+        match queued {
+            Ok(awaited) => awaited.answers(patience).await,
+            Err(error) => vec![Err(error.into()); count],
+        }
     }
 
     /// Numbers and queues a packet on the stream, on a new one if there is none.
-    fn queue(&self, packet: Packet) -> (Arc<Waiting>, u64, oneshot::Receiver<Vec<Answer>>) {
+    ///
+    /// # Errors
+    /// Too much waits to be sent.
+    fn queue(&self, packet: Packet) -> Result<Awaited, LogError> {
         let mut place = lock(&self.stream);
         loop {
             let stream = place.get_or_insert_with(|| self.open());
+            let unsent = stream.unsent.load(Relaxed);
+            if unsent >= limits::UNSENT_BYTES_MAX && !stream.waiting.has_ended() {
+                return Err(LogError::Overloaded {
+                    what: "proposals",
+                    value: unsent as u64,
+                    limit: limits::UNSENT_BYTES_MAX as u64,
+                });
+            }
             let (first, count) = (stream.next_id, packet.commands.len());
-            if let Some(answers) = stream.waiting.add(first, count) {
+            if let Some(awaited) = stream.waiting.add(first, count) {
                 stream.next_id += count as u64;
+                stream.unsent.fetch_add(packet.cost(), Relaxed);
                 // The reader, which outlives the receiving end, has just said that it is there.
                 let _ended = stream.packets.send((first, packet));
-                return (Arc::clone(&stream.waiting), first, answers);
+                return Ok(awaited);
             }
             *place = None;
         }
@@ -130,10 +148,13 @@ impl Submissions {
     fn open(&self) -> Stream {
         let (packets, queued) = mpsc::unbounded_channel();
         let waiting = Arc::new(Waiting::new());
-        let reading = read(self.client.clone(), queued, Arc::clone(&waiting));
+        let unsent = Arc::default();
+        let requests = requests(queued, Arc::clone(&unsent), Arc::clone(&waiting));
+        let reading = read(self.client.clone(), requests, Arc::clone(&waiting));
         let reader = TokioSpawn.spawn("submissions to an upstream", Box::pin(reading));
         Stream {
             packets,
+            unsent,
             next_id: 1,
             waiting,
             reader,
@@ -147,14 +168,27 @@ impl fmt::Debug for Submissions {
     }
 }
 
+/// The messages of the packets that were not given up before their turn came.
+fn requests(
+    queued: mpsc::UnboundedReceiver<(u64, Packet)>,
+    unsent: Arc<AtomicUsize>,
+    waiting: Arc<Waiting>,
+) -> impl stream::Stream<Item = peer::SubmitRequest> {
+    UnboundedReceiverStream::new(queued).flat_map(move |(first, mut packet)| {
+        unsent.fetch_sub(packet.cost(), Relaxed);
+        if !waiting.has(first) {
+            packet.commands.clear();
+        }
+        stream::iter(packet.requests(first))
+    })
+}
+
 /// Opens the stream and hands its answers to whoever waits for them, until it ends.
 async fn read(
     mut client: PeerClient<Channel>,
-    queued: mpsc::UnboundedReceiver<(u64, Packet)>,
+    requests: impl stream::Stream<Item = peer::SubmitRequest> + Send + 'static,
     waiting: Arc<Waiting>,
 ) {
-    let packets = UnboundedReceiverStream::new(queued);
-    let requests = packets.flat_map(|(first, packet)| stream::iter(packet.requests(first)));
     let ended = match client.submit(requests).await {
         Ok(answers) => {
             let mut answers = answers.into_inner();

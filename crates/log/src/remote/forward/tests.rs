@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use halley_env::Env;
+use halley_env::{Clock, Env};
 use halley_shard::{ClusterId, Revision, ShardCount};
 
 use super::*;
@@ -42,16 +42,17 @@ impl Upstream for Scripted {
         Box::pin(ready(answer.unwrap_or(Err(FULL.into()))))
     }
 
-    fn submit_all(
-        &self,
+    fn submit_all<'a>(
+        &'a self,
         cluster: Cluster,
         shard: ShardId,
         commands: Vec<Bytes>,
-        deadline: Duration,
-    ) -> BoxFuture<'_, Vec<Answer>> {
+        patience: Patience,
+        _: &'a dyn Clock,
+    ) -> BoxFuture<'a, Vec<Answer>> {
         let letters = String::from_utf8(commands.concat()).unwrap();
         self.packets.lock().unwrap().push(letters);
-        let each = |command| self.submit(cluster, shard, command, deadline);
+        let each = |command| self.submit(cluster, shard, command, patience.attempt);
         Box::pin(join_all(commands.into_iter().map(each)))
     }
 
@@ -117,10 +118,12 @@ async fn a_packet_that_was_lost_is_sent_again_as_a_whole() {
 
 #[tokio::test(start_paused = true)]
 async fn only_what_has_no_answer_is_sent_again() {
-    let answers = vec![Ok(done()), Err(lost()), Err(FULL.into()), Ok(done())];
-    let (results, packets) = forwarded("abc", answers).await;
-    assert_eq!(results, [Ok(Reply::Done), Ok(Reply::Done), Err(FULL)]);
-    assert_eq!(packets, ["abc", "b"]);
+    let mut answers = vec![Ok(done()), Err(lost()), Err(lost()), Err(FULL.into())];
+    answers.extend([Ok(done()), Ok(done())]);
+    let (mut results, packets) = forwarded("abcd", answers).await;
+    assert_eq!(results.pop(), Some(Err(FULL)));
+    assert_eq!(results, vec![Ok(Reply::Done); 3]);
+    assert_eq!(packets, ["abcd", "bc"]);
 }
 
 #[tokio::test(start_paused = true)]
