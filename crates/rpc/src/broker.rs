@@ -23,7 +23,7 @@ use tonic::{
     codegen::http::{HeaderMap, HeaderValue},
 };
 
-use self::waves::Waves;
+use self::{publish_stream::Budgets, waves::Waves};
 use crate::{
     GrpcConfig,
     caller::caller,
@@ -41,6 +41,7 @@ pub(crate) struct Broker {
     env: Env,
     refuser: Refuser,
     waves: Arc<Waves>,
+    budgets: Arc<Budgets>,
 }
 
 impl Broker {
@@ -51,6 +52,7 @@ impl Broker {
             publisher,
             config: Arc::new(config),
             waves: Arc::new(Waves::start(&env)),
+            budgets: Arc::default(),
             env,
             refuser,
         }

@@ -2,6 +2,7 @@
 //!
 //! This reads and answers; [`queue`] has what is between.
 
+mod budget;
 mod pace;
 mod queue;
 
@@ -17,6 +18,7 @@ use halley_shard::{ChannelName, Interest, ProducerId, Publication, ShardId};
 use halley_wire::{Code, Rejection, publish};
 use tonic::{Status, Streaming};
 
+pub(super) use self::budget::Budgets;
 use self::queue::{Answered, Order, Queue};
 use super::{Broker, forms, publish as unary};
 use crate::{

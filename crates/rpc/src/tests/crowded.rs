@@ -7,7 +7,7 @@ use halley_env::BoxFuture;
 use halley_log::{Cluster, Following, LogError, ReadAnswer, ReadQuery};
 use halley_shard::{Command, Refusal, Reply, Revision, ShardId, codec};
 
-use super::*;
+use super::{packets::Counting, *};
 
 /// Commands on their way at most.
 const ROOM: usize = 20;
@@ -136,6 +136,43 @@ async fn a_stream_is_told_in_the_end_that_there_is_none() {
     ended.expect("a proper end");
     assert_eq!(told, ["1: overloaded"]);
     assert!(crowded.refused.load(Relaxed) > 1, "it was tried again");
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_stream_is_held_back_where_another_found_no_room() {
+    let log = Counting::new(memory(Settings::default()));
+    let node = Node::over(log.clone(), log.log.clone(), GrpcConfig::default()).await;
+    let mut client = node.client.clone();
+    // So many leave the least budget, which five of the large ones exceed.
+    log.refusals.store(4, Relaxed);
+    let small = stream::first(stream::numbered("/a", 1));
+    assert_eq!(
+        stream::answers(&mut client, vec![small]).await.0,
+        ["1: /a 1"]
+    );
+
+    let (held, before) = (log.gate.write().await, log.packets().len());
+    let sent = || log.packets()[before..].iter().sum::<usize>();
+    let large = (1..=20).map(|number| v1::PublishRequest {
+        producer: "f".repeat(32),
+        data: format!("\"{}\"", "x".repeat(60_000)).into(),
+        ..stream::numbered("/a", number)
+    });
+    let watching = async {
+        while sent() < 5 {
+            within("a packet", log.given.notified()).await;
+        }
+        // The node reads on in the stream while it answers these.
+        for _ in 0..50 {
+            let refusal = node.client.clone().publish(json("", "1")).await;
+            assert_eq!(refused(refusal).0, Code::InvalidArgument);
+        }
+        assert_eq!(sent(), 5);
+        drop(held);
+    };
+    let ((told, _), ()) = tokio::join!(stream::answers(&mut client, large.collect()), watching);
+    assert_eq!(told.last().expect("answers"), "20: /a 21");
     node.stop().await;
 }
 

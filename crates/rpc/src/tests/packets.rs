@@ -1,6 +1,9 @@
 //! Which publishes of a stream reach the log together.
 
-use std::sync::Mutex;
+use std::sync::{
+    Mutex,
+    atomic::{AtomicUsize, Ordering::Relaxed},
+};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -24,6 +27,8 @@ pub(super) struct Counting {
     pub(super) given: Notify,
     /// Packets wait while somebody holds it for writing.
     pub(super) gate: RwLock<()>,
+    /// For so many more packets it has no room.
+    pub(super) refusals: AtomicUsize,
 }
 
 impl Counting {
@@ -33,6 +38,7 @@ impl Counting {
             packets: Mutex::default(),
             given: Notify::new(),
             gate: RwLock::default(),
+            refusals: AtomicUsize::new(0),
         })
     }
 
@@ -70,6 +76,11 @@ impl ShardLog for Counting {
         self.given.notify_one();
         Box::pin(async move {
             drop(self.gate.read().await);
+            let fewer = |left: usize| left.checked_sub(1);
+            if self.refusals.fetch_update(Relaxed, Relaxed, fewer).is_ok() {
+                let (what, value, limit) = ("proposals", 1, 1);
+                return vec![Err(LogError::Overloaded { what, value, limit }); commands.len()];
+            }
             let each = |command| self.submit(shard, command, deadline);
             join_all(commands.into_iter().map(each)).await
         })

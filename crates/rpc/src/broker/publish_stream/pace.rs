@@ -9,8 +9,8 @@ use halley_env::Rng;
 
 use crate::limits::STREAM_IN_FLIGHT_MAX;
 
-/// So many must be stored until one more may be on its way: of what is tried so, one in sixteen is in vain.
-const STORED_EACH: usize = 32;
+/// So many must be stored until one more may be on its way. With more, a stream that was refused stays behind the others for long.
+const STORED_EACH: usize = 4;
 /// The first wait is at most so long, and each further one in a row at most twice as long as the one before.
 const WAIT_FIRST: Duration = Duration::from_millis(10);
 /// No wait is longer.

@@ -21,7 +21,10 @@ use halley_log::{Admission, LogError, PublishError, Stream};
 use halley_shard::{ClientAddress, Cursor, Publication, Published, Refusal, ShardId};
 use halley_wire::Rejection;
 
-use super::pace::Pace;
+use super::{
+    budget::{self, Spending},
+    pace::Pace,
+};
 use crate::{broker::Broker, limits, status};
 
 /// What a client is told of one of its publishes.
@@ -38,6 +41,12 @@ pub(super) struct Order {
     pub(super) shard: ShardId,
     pub(super) stream: Stream,
     pub(super) publication: Publication,
+}
+
+impl Order {
+    fn cost(&self) -> u64 {
+        budget::cost(self.publication.content.data.len())
+    }
 }
 
 type Outcome = Result<(Published, Cursor), PublishError>;
@@ -101,6 +110,7 @@ pub(super) struct Queue {
     /// Payload bytes of all.
     bytes: usize,
     pace: Pace,
+    spending: Spending,
     /// Newest number that was stored or refused for good, by shard.
     settled: BTreeMap<ShardId, u64>,
 }
@@ -108,6 +118,7 @@ pub(super) struct Queue {
 impl Queue {
     pub(super) fn new(broker: Arc<Broker>, client: ClientAddress) -> Self {
         Self {
+            spending: Spending::new(Arc::clone(&broker.budgets)),
             broker,
             client,
             entries: VecDeque::new(),
@@ -187,7 +198,7 @@ impl Queue {
         tokio::select! {
             biased;
             Some((orders, outcomes)) = self.on_their_way.next() => {
-                self.away -= orders.len();
+                self.note_back(&orders, &outcomes);
                 if outcomes.iter().any(Result::is_ok) {
                     self.renew_time_of_held();
                 }
@@ -201,6 +212,21 @@ impl Queue {
             }
             () = over(self.pause.as_mut()) => self.pause = None,
         }
+    }
+
+    /// A packet is on its way no more.
+    fn note_back(&mut self, orders: &[(u64, Order)], outcomes: &[Outcome]) {
+        let shard = orders[0].1.shard;
+        let cost = orders.iter().map(|(_, order)| order.cost()).sum();
+        let (budgets, clock) = (&self.broker.budgets, self.broker.env.clock.as_ref());
+        let mut errors = outcomes.iter().filter_map(|outcome| outcome.as_ref().err());
+        if errors.any(|error| matches!(refused_for_now(error), Some(ForNow::NoRoom))) {
+            budgets.note_refused(shard, clock);
+        } else if outcomes.iter().any(Result::is_ok) {
+            budgets.note_stored(shard, cost, clock);
+        }
+        self.spending.remove(shard, cost);
+        self.away -= orders.len();
     }
 
     /// Those that wait behind a doubtful one have their time anew: what was just stored may have waited long for its quota.
@@ -358,11 +384,12 @@ impl Queue {
     /// The next one that may go, with its place and when it has to be answered. It is on its way from now on.
     fn next_to_go(&mut self) -> Option<(u64, Order, Option<Duration>)> {
         let doubtful = self.doubtful.first().copied().unwrap_or(u64::MAX);
-        // The oldest waits for none behind it.
         while self.pause.is_none()
-            && (self.pace.allows(self.away) || self.waiting.front() == Some(&self.first))
-            && let Some(place) = self.waiting.pop_front_if(|place| *place < doubtful)
+            && let Some(&place) = self.waiting.front()
+            && place < doubtful
+            && self.may_go(place)
         {
+            self.waiting.pop_front();
             let entry = self.entry(place);
             let ends = entry.ends;
             let State::Waits(order, refused) = std::mem::replace(&mut entry.state, State::OnItsWay)
@@ -371,12 +398,22 @@ impl Queue {
             };
             if !self.is_late(ends) {
                 self.away += 1;
+                self.spending.add(order.shard, order.cost());
                 return Some((place, order, ends));
             }
             let error = refused.unwrap_or_else(|| self.no_room().into());
             self.entry(place).state = State::Back(order, Err(error));
         }
         None
+    }
+
+    /// Whether one that waits may go beside those on their way.
+    fn may_go(&mut self, place: u64) -> bool {
+        let State::Waits(Order { shard, .. }, _) = self.entry(place).state else {
+            unreachable!("it waits");
+        };
+        // The oldest waits for none behind it.
+        place == self.first || (self.pace.allows(self.away) && self.spending.allows(shard))
     }
 
     fn send(&mut self, packet: Packet) {
