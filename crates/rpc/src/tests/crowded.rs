@@ -4,8 +4,11 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use bytes::Bytes;
 use halley_env::BoxFuture;
-use halley_log::{Cluster, Following, LogError, ReadAnswer, ReadQuery};
-use halley_shard::{Command, Refusal, Reply, Revision, ShardId, codec};
+use halley_log::{
+    Cluster, Following, LogError, ReadAnswer, ReadQuery,
+    quotas::{QuotaConfig, Quotas},
+};
+use halley_shard::{Command, Refusal, Reply, Revision, ShardId, codec, limits::BATCH_EVENTS_MAX};
 
 use super::{packets::Counting, *};
 
@@ -139,26 +142,57 @@ async fn a_stream_is_told_in_the_end_that_there_is_none() {
     node.stop().await;
 }
 
+/// Bytes of a publish of which five exceed the least budget.
+const LARGE: usize = 60_000;
+
+/// Has a stream of one publish be refused often enough for that.
+async fn leave_least_budget(log: &Counting, client: &mut Client) {
+    log.refusals.store(4, Relaxed);
+    let small = stream::first(stream::numbered("/a", 1));
+    assert_eq!(stream::answers(client, vec![small]).await.0, ["1: /a 1"]);
+}
+
+/// A publish of another stream.
+fn sized(number: u64, bytes: usize) -> v1::PublishRequest {
+    v1::PublishRequest {
+        producer: "f".repeat(32),
+        data: format!("\"{}\"", "x".repeat(bytes)).into(),
+        ..stream::numbered("/a", number)
+    }
+}
+
+#[tokio::test]
+async fn a_budget_makes_none_late_that_waits_for_its_quota() {
+    let (log, env) = (Counting::new(memory(Settings::default())), Env::system());
+    let quota = QuotaConfig {
+        publishes_per_second: 3,
+        ..QuotaConfig::default()
+    };
+    let quotas = Quotas::new(quota, Arc::clone(&env.clock));
+    let publisher = Publisher::new(log.clone(), env).within(quotas);
+    let config = GrpcConfig {
+        deadline: Duration::from_secs(3),
+        ..GrpcConfig::default()
+    };
+    let node = Node::publishing_by(publisher, log.clone(), log.log.clone(), None, config).await;
+    let mut client = node.client.clone();
+    leave_least_budget(&log, &mut client).await;
+    let free = BATCH_EVENTS_MAX as u64;
+    let requests = (1..=free + 24).map(|it| sized(it, if it > free { LARGE } else { 1 }));
+    let (mut told, _) = stream::answers(&mut client, requests.collect()).await;
+    assert_eq!(told.pop(), Some(format!("{}: /a {}", free + 24, free + 25)));
+    node.stop().await;
+}
+
 #[tokio::test]
 async fn a_stream_is_held_back_where_another_found_no_room() {
     let log = Counting::new(memory(Settings::default()));
     let node = Node::over(log.clone(), log.log.clone(), GrpcConfig::default()).await;
     let mut client = node.client.clone();
-    // So many leave the least budget, which five of the large ones exceed.
-    log.refusals.store(4, Relaxed);
-    let small = stream::first(stream::numbered("/a", 1));
-    assert_eq!(
-        stream::answers(&mut client, vec![small]).await.0,
-        ["1: /a 1"]
-    );
-
+    leave_least_budget(&log, &mut client).await;
     let (held, before) = (log.gate.write().await, log.packets().len());
     let sent = || log.packets()[before..].iter().sum::<usize>();
-    let large = (1..=20).map(|number| v1::PublishRequest {
-        producer: "f".repeat(32),
-        data: format!("\"{}\"", "x".repeat(60_000)).into(),
-        ..stream::numbered("/a", number)
-    });
+    let large = (1..=20).map(|number| sized(number, LARGE));
     let watching = async {
         while sent() < 5 {
             within("a packet", log.given.notified()).await;

@@ -43,12 +43,6 @@ pub(super) struct Order {
     pub(super) publication: Publication,
 }
 
-impl Order {
-    fn cost(&self) -> u64 {
-        budget::cost(self.publication.content.data.len())
-    }
-}
-
 type Outcome = Result<(Published, Cursor), PublishError>;
 
 /// Those that go to their shard together.
@@ -57,6 +51,8 @@ struct Packet {
     /// Each with its place.
     orders: Vec<(u64, Order)>,
     admissions: Vec<Admission>,
+    /// What it takes of its shard's budget.
+    cost: u64,
     /// When the first of them has to be answered.
     ends: Option<Duration>,
 }
@@ -71,8 +67,8 @@ impl Packet {
     }
 }
 
-/// A packet that was handed on, and what came of each in it.
-type HandedOn = BoxFuture<'static, (Vec<(u64, Order)>, Vec<Outcome>)>;
+/// A packet that was handed on, its cost, and what came of each in it.
+type HandedOn = BoxFuture<'static, (Vec<(u64, Order)>, u64, Vec<Outcome>)>;
 
 struct Entry {
     sequence: u64,
@@ -197,8 +193,9 @@ impl Queue {
     async fn wait(&mut self) {
         tokio::select! {
             biased;
-            Some((orders, outcomes)) = self.on_their_way.next() => {
-                self.note_back(&orders, &outcomes);
+            Some((orders, cost, outcomes)) = self.on_their_way.next() => {
+                self.away -= orders.len();
+                self.note_back(orders[0].1.shard, cost, &outcomes);
                 if outcomes.iter().any(Result::is_ok) {
                     self.renew_time_of_held();
                 }
@@ -214,10 +211,8 @@ impl Queue {
         }
     }
 
-    /// A packet is on its way no more.
-    fn note_back(&mut self, orders: &[(u64, Order)], outcomes: &[Outcome]) {
-        let shard = orders[0].1.shard;
-        let cost = orders.iter().map(|(_, order)| order.cost()).sum();
+    /// Tells the budget of `shard` what came of a packet.
+    fn note_back(&mut self, shard: ShardId, cost: u64, outcomes: &[Outcome]) {
         let (budgets, clock) = (&self.broker.budgets, self.broker.env.clock.as_ref());
         let mut errors = outcomes.iter().filter_map(|outcome| outcome.as_ref().err());
         if errors.any(|error| matches!(refused_for_now(error), Some(ForNow::NoRoom))) {
@@ -225,8 +220,9 @@ impl Queue {
         } else if outcomes.iter().any(Result::is_ok) {
             budgets.note_stored(shard, cost, clock);
         }
-        self.spending.remove(shard, cost);
-        self.away -= orders.len();
+        if cost > 0 {
+            self.spending.remove(shard, cost);
+        }
     }
 
     /// Those that wait behind a doubtful one have their time anew: what was just stored may have waited long for its quota.
@@ -358,6 +354,12 @@ impl Queue {
                 self.send(packets.remove(&shard).expect("just seen"));
             }
             let packet = packets.entry(shard).or_default();
+            // One that waits for its quota is not charged: those behind it would run out of time meanwhile.
+            if !alone {
+                let cost = budget::cost(order.publication.content.data.len());
+                self.spending.add(shard, cost);
+                packet.cost += cost;
+            }
             packet.orders.push((place, order));
             packet.admissions.push(admission);
             packet.ends = packet.ends.into_iter().chain(ends).min();
@@ -398,7 +400,6 @@ impl Queue {
             };
             if !self.is_late(ends) {
                 self.away += 1;
-                self.spending.add(order.shard, order.cost());
                 return Some((place, order, ends));
             }
             let error = refused.unwrap_or_else(|| self.no_room().into());
@@ -425,7 +426,7 @@ impl Queue {
             let publications = packet.orders.iter().map(|(_, order)| &order.publication);
             let admitted = packet.admissions.into_iter().zip(publications).collect();
             let outcomes = broker.publisher.publish_admitted(admitted, left).await;
-            (packet.orders, outcomes)
+            (packet.orders, packet.cost, outcomes)
         }));
     }
 
