@@ -9,15 +9,19 @@ use crate::{
 };
 
 /// What may be full, by the names under which it passes between nodes.
-const FULL: [&str; 5] = [
+const FULL: [&str; 6] = [
     "the log",
     "proposals",
     "requests in flight",
     "connections",
     "the disk",
+    LogError::UNSENT,
 ];
 
 impl LogError {
+    /// What is full where a command has waited too long to be sent to an upstream.
+    pub const UNSENT: &'static str = "milliseconds in the queue to the upstream";
+
     /// Whether there was no room for what is on its way to a shard; there is some as soon as others are answered.
     #[must_use]
     pub fn is_of_the_moment(&self) -> bool {
@@ -25,7 +29,7 @@ impl LogError {
             Self::Overloaded { what, .. } => *what,
             _ => return false,
         };
-        matches!(what, "proposals" | "requests in flight")
+        matches!(what, "proposals" | "requests in flight" | Self::UNSENT)
     }
 
     /// Its bytes, for another node.

@@ -20,6 +20,7 @@ pub(crate) struct Dial {
     tls: Option<ClientSide>,
     within: Duration,
     names: Names,
+    unsent_max: Option<u32>,
 }
 
 impl Dial {
@@ -30,6 +31,7 @@ impl Dial {
             tls,
             within,
             names: Names::new(),
+            unsent_max: None,
         }
     }
 
@@ -37,6 +39,12 @@ impl Dial {
     pub(crate) fn knowing(self, names: &Names) -> Self {
         let names = names.clone();
         Self { names, ..self }
+    }
+
+    /// The same where the kernel is to take at most so many `bytes` that it cannot send yet.
+    pub(crate) fn queueing(self, bytes: u32) -> Self {
+        let unsent_max = Some(bytes);
+        Self { unsent_max, ..self }
     }
 
     /// Why there is no connection yet, where that is known.
@@ -52,6 +60,9 @@ impl Dial {
     pub(crate) async fn connect(&self) -> io::Result<Line> {
         let stream = self.names.connect(&self.address, self.within).await?;
         stream.set_nodelay(true)?;
+        if let Some(bytes) = self.unsent_max {
+            bound_unsent(&stream, bytes);
+        }
         let Some(tls) = &self.tls else {
             return Ok(Line::plain_out(stream));
         };
@@ -82,6 +93,15 @@ impl Dial {
         Ok(Line::tls(TlsStream::from(secured), Bytes::from(early)))
     }
 }
+
+#[cfg(target_os = "linux")]
+fn bound_unsent(stream: &TcpStream, bytes: u32) {
+    // Some sandboxes do not know the option; the connection works without it.
+    let _unknown = socket2::SockRef::from(stream).set_tcp_notsent_lowat(bytes);
+}
+
+#[cfg(not(target_os = "linux"))]
+const fn bound_unsent(_: &TcpStream, _: u32) {}
 
 fn timed_out(text: String) -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, text)

@@ -75,6 +75,7 @@ impl GrpcUpstream {
             tls.trust().name_of(host(address))?;
         }
         let dial = Dial::new(address, tls.cloned(), limits::CONNECT_WITHIN);
+        let dial = dial.queueing(limits::KERNEL_UNSENT_BYTES);
         let parting = Parting::default();
         let watching = parting.clone();
         let connector = tower::service_fn(move |_: Uri| {

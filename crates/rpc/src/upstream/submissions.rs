@@ -176,7 +176,7 @@ fn requests(
 ) -> impl stream::Stream<Item = peer::SubmitRequest> {
     UnboundedReceiverStream::new(queued).flat_map(move |(first, mut packet)| {
         unsent.fetch_sub(packet.cost(), Relaxed);
-        if !waiting.has(first) {
+        if !waiting.note_sent(first) {
             packet.commands.clear();
         }
         stream::iter(packet.requests(first))

@@ -1,10 +1,12 @@
 //! The packets of one stream to an upstream that wait for answers, which come by id and in any order.
 //!
-//! Invariant: whoever waits gets one answer for each command, and keeps those that came where the others do not.
+//! Invariant: whoever waits gets one answer for each command, and keeps those that came where the others do not. What is
+//! refused here is never sent.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, btree_map::Entry},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -13,6 +15,8 @@ use tokio::{
     sync::oneshot,
     time::{Instant, timeout},
 };
+
+use crate::limits::{SENT_MAX, UNSENT_MAX};
 
 pub(super) type Answer = Result<Bytes, UpstreamError>;
 
@@ -36,6 +40,8 @@ pub(super) struct Awaited {
 struct Packet {
     answers: Vec<Option<Answer>>,
     missing: usize,
+    /// When it was sent, or got its last answer since.
+    sent: Option<Instant>,
     told: oneshot::Sender<Vec<Answer>>,
 }
 
@@ -56,7 +62,7 @@ impl Packet {
 
 impl Awaited {
     /// The answers. An upstream answers each command within an attempt's time of reading it, so while it answers any, these
-    /// wait for their turn: the attempt's time counts from its last answer.
+    /// wait for their turn: the attempt's time counts from its last answer, within [`UNSENT_MAX`] and [`SENT_MAX`].
     pub(super) async fn answers(mut self, patience: Patience) -> Vec<Answer> {
         let began = Instant::now();
         let mut left = patience.attempt;
@@ -64,28 +70,52 @@ impl Awaited {
             if let Ok(answers) = timeout(left, &mut self.answers).await {
                 return answers.expect("no packet is dropped without its answers");
             }
-            let heard = self.waiting.open().as_ref().map(|open| open.heard);
-            let silence = heard.map_or(began, |heard| heard.max(began)).elapsed();
-            let of_attempt = patience.attempt.saturating_sub(silence);
-            left = of_attempt.min(patience.queued.saturating_sub(began.elapsed()));
-            if of_attempt.is_zero() {
-                let late = format!("none within {} ms", patience.attempt.as_millis());
-                self.give_up(&UpstreamError::NoAnswer(late));
-            } else if left.is_zero() {
-                // No reason to leave this upstream.
-                self.give_up(&LogError::UnknownOutcome.into());
-            }
+            left = self.time_left(began, patience);
         }
     }
 
-    /// Has `error` be the answer of the commands that have none.
-    fn give_up(&self, error: &UpstreamError) {
-        let remove = |open: &mut Open| open.packets.remove(&self.first);
-        let packet = self.waiting.open().as_mut().and_then(remove);
-        if let Some(packet) = packet {
-            packet.fail(error);
-        }
+    /// How much longer to wait. Where that is nothing, the packet has been given its answers.
+    fn time_left(&self, began: Instant, patience: Patience) -> Duration {
+        // Held until the packet is removed: it must not be sent after it was refused.
+        let mut open = self.waiting.open();
+        let Some(Open { packets, heard }) = open.as_mut() else {
+            return Duration::ZERO;
+        };
+        let Entry::Occupied(packet) = packets.entry(self.first) else {
+            return Duration::ZERO;
+        };
+        let waited = began.elapsed();
+        let of_attempt = patience.attempt.saturating_sub(heard.elapsed().min(waited));
+        let of_caller = patience.queued.saturating_sub(waited);
+        let sent = packet.get().sent;
+        let own = match sent {
+            Some(sent) => SENT_MAX.saturating_sub(sent.elapsed()),
+            None => UNSENT_MAX.saturating_sub(waited),
+        };
+        let error = match sent {
+            _ if of_attempt.is_zero() => none_within(patience.attempt),
+            _ if !own.min(of_caller).is_zero() => return of_attempt.min(own).min(of_caller),
+            None => unsent(waited, UNSENT_MAX.min(patience.queued)),
+            Some(_) if own.is_zero() => none_within(SENT_MAX),
+            // No reason to leave this upstream.
+            Some(_) => LogError::UnknownOutcome.into(),
+        };
+        packet.remove().fail(&error);
+        Duration::ZERO
     }
+}
+
+fn none_within(time: Duration) -> UpstreamError {
+    UpstreamError::NoAnswer(format!("none within {} ms", time.as_millis()))
+}
+
+fn unsent(waited: Duration, limit: Duration) -> UpstreamError {
+    let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    UpstreamError::Log(LogError::Overloaded {
+        what: LogError::UNSENT,
+        value: ms(waited),
+        limit: ms(limit),
+    })
 }
 
 impl Waiting {
@@ -100,10 +130,11 @@ impl Waiting {
         self.open().is_none()
     }
 
-    /// Whether the packet that begins with `first` still waits.
-    pub(super) fn has(&self, first: u64) -> bool {
-        let open = self.open();
-        (open.as_ref()).is_some_and(|open| open.packets.contains_key(&first))
+    /// The packet that begins with `first` is sent now; `false` where it was given up, and must not be.
+    pub(super) fn note_sent(&self, first: u64) -> bool {
+        let mut open = self.open();
+        let packet = open.as_mut().and_then(|open| open.packets.get_mut(&first));
+        packet.map(|it| it.sent = Some(Instant::now())).is_some()
     }
 
     /// Adds `count` commands (at least one) from the id `first` on, unless the stream has ended.
@@ -112,6 +143,7 @@ impl Waiting {
         let packet = Packet {
             answers: vec![None; count],
             missing: count,
+            sent: None,
             told,
         };
         self.open().as_mut()?.packets.insert(first, packet);
@@ -139,6 +171,7 @@ impl Waiting {
         if place.is_none() {
             *place = Some(answer);
             packet.missing -= 1;
+            packet.sent = Some(*heard);
         }
         (packet.missing == 0).then(|| packets.remove(&first))?
     }
@@ -159,8 +192,6 @@ impl Waiting {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use tokio::time::sleep;
 
     use super::*;
@@ -183,7 +214,7 @@ mod tests {
         let waiting = Arc::new(Waiting::new());
         let awaited = waiting.add(1, 3).expect("open");
         for id in [3, 0, 3, 4, u64::MAX, 1, 2] {
-            assert!(waiting.has(1));
+            assert!(waiting.note_sent(1));
             waiting.tell(id, Ok(reply(id)));
         }
         assert_eq!(
@@ -209,24 +240,31 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_command_waits_for_its_turn_while_others_are_answered() {
-        // Its id; how many are answered, one a second; its answer; and after how many seconds.
-        for (id, answered, answer, seconds) in [
-            (9, 9, Ok(reply(9)), 9),
-            (9, 0, Err(silence()), 2),
-            (9, 5, Err(silence()), 7),
-            (40, 40, Err(LogError::UnknownOutcome.into()), 30),
+        // Its id; whether it is sent; how many are answered, one a second; its deadline; its answer, and when.
+        for (id, is_sent, answered, deadline, answer, seconds) in [
+            (7, true, 7, 30, Ok(reply(7)), 7),
+            (7, true, 0, 30, Err(silence()), 2),
+            (7, false, 0, 30, Err(silence()), 2),
+            (7, true, 4, 30, Err(silence()), 6),
+            (7, true, 7, 5, Err(LogError::UnknownOutcome.into()), 5),
+            (20, true, 20, 30, Err(none_within(SENT_MAX)), 8),
+            (7, false, 6, 30, Err(unsent(UNSENT_MAX, UNSENT_MAX)), 4),
         ] {
             let waiting = Arc::new(Waiting::new());
             sleep(Duration::from_secs(60)).await;
             let (awaited, began) = (waiting.add(id, 1).expect("open"), Instant::now());
+            assert!(!is_sent || waiting.note_sent(id));
+            let queued = Duration::from_secs(deadline);
+            let patience = Patience { queued, ..PATIENCE };
             let answering = async {
                 for id in 1..=answered {
                     sleep(Duration::from_secs(1)).await;
                     waiting.tell(id, Ok(reply(id)));
                 }
             };
-            let timed = async { (awaited.answers(PATIENCE).await, began.elapsed().as_secs()) };
+            let timed = async { (awaited.answers(patience).await, began.elapsed().as_secs()) };
             assert_eq!(tokio::join!(timed, answering).0, (vec![answer], seconds));
+            assert!(!waiting.note_sent(id));
         }
     }
 }
