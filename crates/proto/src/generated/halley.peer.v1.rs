@@ -248,7 +248,7 @@ pub mod peer_client {
             self.inner.unary(req, path, codec).await
         }
         /// Has commands ordered by their shard's leader: handed to it in the order in which they come, each answered as
-        /// soon as it is, under its number. One stream for all of a node's commands, so that they do not overtake.
+        /// soon as its packet is, under its number. One stream for all of a node's commands, so that they do not overtake.
         pub async fn submit(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::SubmitRequest>,
@@ -420,7 +420,7 @@ pub mod peer_server {
             + std::marker::Send
             + 'static;
         /// Has commands ordered by their shard's leader: handed to it in the order in which they come, each answered as
-        /// soon as it is, under its number. One stream for all of a node's commands, so that they do not overtake.
+        /// soon as its packet is, under its number. One stream for all of a node's commands, so that they do not overtake.
         async fn submit(
             &self,
             request: tonic::Request<tonic::Streaming<super::SubmitRequest>>,
