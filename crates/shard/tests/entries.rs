@@ -200,5 +200,7 @@ proptest! {
         let count = all.len();
         let bytes = codec::encode_command(&publish(client, stamp, all));
         prop_assert_eq!(codec::count_publishes(&bytes), count);
+        prop_assert!(codec::is_publish(&bytes));
+        prop_assert!(!codec::is_publish(&codec::encode_sessions(&stamp, &[])));
     }
 }

@@ -10,13 +10,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use halley_log::{LogError, Patience, UpstreamError};
+use halley_log::{LogError, Patience, UpstreamError, limits::ATTEMPT_MAX};
 use tokio::{
     sync::oneshot,
     time::{Instant, timeout},
 };
 
-use crate::limits::{SENT_MAX, UNSENT_MAX};
+use crate::limits::SENT_MAX;
 
 pub(super) type Answer = Result<Bytes, UpstreamError>;
 
@@ -26,8 +26,8 @@ pub(super) struct Waiting(Mutex<Option<Open>>);
 struct Open {
     /// By the id of their first command.
     packets: BTreeMap<u64, Packet>,
-    /// When the last answer came; before the first, when the stream was opened.
-    heard: Instant,
+    /// When the last answer came.
+    heard: Option<Instant>,
 }
 
 /// The answers to one packet, still to come.
@@ -62,20 +62,20 @@ impl Packet {
 
 impl Awaited {
     /// The answers. An upstream answers each command within an attempt's time of reading it, so while it answers any, these
-    /// wait for their turn: the attempt's time counts from its last answer, within [`UNSENT_MAX`] and [`SENT_MAX`].
-    pub(super) async fn answers(mut self, patience: Patience) -> Vec<Answer> {
+    /// wait for their turn: the attempt's time counts from its last answer, within `unsent_max` and [`SENT_MAX`].
+    pub(super) async fn answers(mut self, patience: Patience, unsent_max: Duration) -> Vec<Answer> {
         let began = Instant::now();
         let mut left = patience.attempt;
         loop {
             if let Ok(answers) = timeout(left, &mut self.answers).await {
                 return answers.expect("no packet is dropped without its answers");
             }
-            left = self.time_left(began, patience);
+            left = self.time_left(began, patience, unsent_max);
         }
     }
 
     /// How much longer to wait. Where that is nothing, the packet has been given its answers.
-    fn time_left(&self, began: Instant, patience: Patience) -> Duration {
+    fn time_left(&self, began: Instant, patience: Patience, unsent_max: Duration) -> Duration {
         // Held until the packet is removed: it must not be sent after it was refused.
         let mut open = self.waiting.open();
         let Some(Open { packets, heard }) = open.as_mut() else {
@@ -85,17 +85,20 @@ impl Awaited {
             return Duration::ZERO;
         };
         let waited = began.elapsed();
-        let of_attempt = patience.attempt.saturating_sub(heard.elapsed().min(waited));
+        let silence = heard.map_or(Duration::MAX, |heard| heard.elapsed());
+        let of_attempt = patience.attempt.saturating_sub(silence.min(waited));
         let of_caller = patience.queued.saturating_sub(waited);
+        // A caller that had little time left proves nothing against the upstream.
+        let is_silent = of_attempt.is_zero() && (silence >= ATTEMPT_MAX || !of_caller.is_zero());
         let sent = packet.get().sent;
         let own = match sent {
             Some(sent) => SENT_MAX.saturating_sub(sent.elapsed()),
-            None => UNSENT_MAX.saturating_sub(waited),
+            None => unsent_max.saturating_sub(waited),
         };
         let error = match sent {
-            _ if of_attempt.is_zero() => none_within(patience.attempt),
+            _ if is_silent => none_within(patience.attempt),
             _ if !own.min(of_caller).is_zero() => return of_attempt.min(own).min(of_caller),
-            None => unsent(waited, UNSENT_MAX.min(patience.queued)),
+            None => unsent(waited, unsent_max.min(patience.queued)),
             Some(_) if own.is_zero() => none_within(SENT_MAX),
             // No reason to leave this upstream.
             Some(_) => LogError::UnknownOutcome.into(),
@@ -122,7 +125,7 @@ impl Waiting {
     pub(super) fn new() -> Self {
         Self(Mutex::new(Some(Open {
             packets: BTreeMap::new(),
-            heard: Instant::now(),
+            heard: None,
         })))
     }
 
@@ -165,13 +168,13 @@ impl Waiting {
     fn note(&self, id: u64, answer: Answer) -> Option<Packet> {
         let mut open = self.open();
         let Open { packets, heard } = open.as_mut()?;
-        *heard = Instant::now();
+        *heard = Some(Instant::now());
         let (&first, packet) = packets.range_mut(..=id).next_back()?;
         let place = packet.answers.get_mut(usize::try_from(id - first).ok()?)?;
         if place.is_none() {
             *place = Some(answer);
             packet.missing -= 1;
-            packet.sent = Some(*heard);
+            packet.sent = *heard;
         }
         (packet.missing == 0).then(|| packets.remove(&first))?
     }
@@ -195,6 +198,7 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
+    use crate::limits::UNSENT_MAX;
 
     const PATIENCE: Patience = Patience {
         attempt: Duration::from_secs(2),
@@ -218,7 +222,7 @@ mod tests {
             waiting.tell(id, Ok(reply(id)));
         }
         assert_eq!(
-            awaited.answers(PATIENCE).await,
+            awaited.answers(PATIENCE, UNSENT_MAX).await,
             [1, 2, 3].map(reply).map(Ok)
         );
     }
@@ -229,13 +233,39 @@ mod tests {
         let ended = waiting.add(1, 2).expect("open");
         let late = waiting.add(3, 2).expect("open");
         waiting.tell(4, Ok(reply(4)));
-        assert_eq!(late.answers(PATIENCE).await, [Err(silence()), Ok(reply(4))]);
+        assert_eq!(
+            late.answers(PATIENCE, UNSENT_MAX).await,
+            [Err(silence()), Ok(reply(4))]
+        );
         waiting.tell(3, Ok(reply(3)));
         waiting.tell(1, Ok(reply(1)));
         let end = UpstreamError::OtherCluster;
         waiting.end(&end);
-        assert_eq!(ended.answers(PATIENCE).await, [Ok(reply(1)), Err(end)]);
+        assert_eq!(
+            ended.answers(PATIENCE, UNSENT_MAX).await,
+            [Ok(reply(1)), Err(end)]
+        );
         assert!(waiting.add(5, 1).is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_short_deadline_between_two_answers_is_no_silence() {
+        let waiting = Arc::new(Waiting::new());
+        waiting.tell(0, Ok(reply(0)));
+        let short = Duration::from_millis(50);
+        let patience = Patience {
+            attempt: short,
+            queued: short,
+        };
+        let answers = |id| {
+            waiting
+                .add(id, 1)
+                .expect("open")
+                .answers(patience, UNSENT_MAX)
+        };
+        assert_eq!(answers(1).await, [Err(unsent(short, short))]);
+        sleep(ATTEMPT_MAX).await;
+        assert_eq!(answers(2).await, [Err(none_within(short))]);
     }
 
     #[tokio::test(start_paused = true)]
@@ -262,7 +292,12 @@ mod tests {
                     waiting.tell(id, Ok(reply(id)));
                 }
             };
-            let timed = async { (awaited.answers(patience).await, began.elapsed().as_secs()) };
+            let timed = async {
+                (
+                    awaited.answers(patience, UNSENT_MAX).await,
+                    began.elapsed().as_secs(),
+                )
+            };
             assert_eq!(tokio::join!(timed, answering).0, (vec![answer], seconds));
             assert!(!waiting.note_sent(id));
         }

@@ -35,7 +35,7 @@ use crate::{NameError, PatternError};
 pub use change_list::ChangeList;
 pub use command::{check_command, decode_command, encode_command, encode_sessions};
 pub use entry::{Part, decode_entry, encode_entry, encode_entry_of, read_entry};
-pub use publish::{count_publishes, encode_publishes};
+pub use publish::{count_publishes, encode_publishes, is_publish};
 pub use reply::{decode_reply, encode_replies, encode_reply};
 pub use restore::decode_snapshot;
 pub use snapshot::encode_snapshot;

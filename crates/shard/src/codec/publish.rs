@@ -45,6 +45,12 @@ pub fn count_publishes(command: &[u8]) -> usize {
     head.map_or(1, |head| head.count)
 }
 
+/// Whether a command publishes, by its head.
+#[must_use]
+pub fn is_publish(command: &[u8]) -> bool {
+    matches!(take_head(&mut &*command), Ok(Some(_)))
+}
+
 /// About how many bytes the command takes: one allocation in most cases.
 pub(super) fn capacity(publications: &[Publication]) -> usize {
     let size = |one: &Publication| one.channel.as_str().len() + one.content.data.len();
