@@ -23,7 +23,7 @@ use tonic::{
     codegen::http::{HeaderMap, HeaderValue},
 };
 
-use self::{publish_stream::Budgets, waves::Waves};
+use self::{publish_stream::Allowances, waves::Waves};
 use crate::{
     GrpcConfig,
     caller::caller,
@@ -41,7 +41,7 @@ pub(crate) struct Broker {
     env: Env,
     refuser: Refuser,
     waves: Arc<Waves>,
-    budgets: Arc<Budgets>,
+    allowances: Arc<Allowances>,
 }
 
 impl Broker {
@@ -52,7 +52,7 @@ impl Broker {
             publisher,
             config: Arc::new(config),
             waves: Arc::new(Waves::start(&env)),
-            budgets: Arc::default(),
+            allowances: Arc::default(),
             env,
             refuser,
         }

@@ -2,7 +2,7 @@
 //!
 //! This reads and answers; [`queue`] has what is between.
 
-mod budget;
+mod allowance;
 mod pace;
 mod queue;
 
@@ -18,7 +18,7 @@ use halley_shard::{ChannelName, Interest, ProducerId, Publication, ShardId};
 use halley_wire::{Code, Rejection, publish};
 use tonic::{Status, Streaming};
 
-pub(super) use self::budget::Budgets;
+pub(super) use self::allowance::Allowances;
 use self::queue::{Answered, Order, Queue};
 use super::{Broker, forms, publish as unary};
 use crate::{

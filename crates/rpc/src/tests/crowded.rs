@@ -142,11 +142,11 @@ async fn a_stream_is_told_in_the_end_that_there_is_none() {
     node.stop().await;
 }
 
-/// Bytes of a publish of which five exceed the least budget.
+/// Bytes of a publish of which five exceed the least allowance.
 const LARGE: usize = 60_000;
 
 /// Has a stream of one publish be refused often enough for that.
-async fn leave_least_budget(log: &Counting, client: &mut Client) {
+async fn leave_least_allowance(log: &Counting, client: &mut Client) {
     log.refusals.store(4, Relaxed);
     let small = stream::first(stream::numbered("/a", 1));
     assert_eq!(stream::answers(client, vec![small]).await.0, ["1: /a 1"]);
@@ -162,7 +162,7 @@ fn sized(number: u64, bytes: usize) -> v1::PublishRequest {
 }
 
 #[tokio::test]
-async fn a_budget_makes_none_late_that_waits_for_its_quota() {
+async fn an_allowance_makes_none_late_that_waits_for_its_quota() {
     let (log, env) = (Counting::new(memory(Settings::default())), Env::system());
     let quota = QuotaConfig {
         publishes_per_second: 3,
@@ -176,7 +176,7 @@ async fn a_budget_makes_none_late_that_waits_for_its_quota() {
     };
     let node = Node::publishing_by(publisher, log.clone(), log.log.clone(), None, config).await;
     let mut client = node.client.clone();
-    leave_least_budget(&log, &mut client).await;
+    leave_least_allowance(&log, &mut client).await;
     let free = BATCH_EVENTS_MAX as u64;
     let requests = (1..=free + 24).map(|it| sized(it, if it > free { LARGE } else { 1 }));
     let (mut told, _) = stream::answers(&mut client, requests.collect()).await;
@@ -189,7 +189,7 @@ async fn a_stream_is_held_back_where_another_found_no_room() {
     let log = Counting::new(memory(Settings::default()));
     let node = Node::over(log.clone(), log.log.clone(), GrpcConfig::default()).await;
     let mut client = node.client.clone();
-    leave_least_budget(&log, &mut client).await;
+    leave_least_allowance(&log, &mut client).await;
     let (held, before) = (log.gate.write().await, log.packets().len());
     let sent = || log.packets()[before..].iter().sum::<usize>();
     let large = (1..=20).map(|number| sized(number, LARGE));

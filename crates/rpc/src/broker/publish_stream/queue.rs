@@ -22,7 +22,7 @@ use halley_shard::{ClientAddress, Cursor, Publication, Published, Refusal, Shard
 use halley_wire::Rejection;
 
 use super::{
-    budget::{self, Spending},
+    allowance::{self, Spending},
     pace::Pace,
 };
 use crate::{broker::Broker, limits, status};
@@ -51,7 +51,7 @@ struct Packet {
     /// Each with its place.
     orders: Vec<(u64, Order)>,
     admissions: Vec<Admission>,
-    /// What it takes of its shard's budget.
+    /// What it takes of its shard's allowance.
     cost: u64,
     /// When the first of them has to be answered.
     ends: Option<Duration>,
@@ -114,7 +114,7 @@ pub(super) struct Queue {
 impl Queue {
     pub(super) fn new(broker: Arc<Broker>, client: ClientAddress) -> Self {
         Self {
-            spending: Spending::new(Arc::clone(&broker.budgets)),
+            spending: Spending::new(Arc::clone(&broker.allowances)),
             broker,
             client,
             entries: VecDeque::new(),
@@ -211,14 +211,14 @@ impl Queue {
         }
     }
 
-    /// Tells the budget of `shard` what came of a packet.
+    /// Tells the allowance of `shard` what came of a packet.
     fn note_back(&mut self, shard: ShardId, cost: u64, outcomes: &[Outcome]) {
-        let (budgets, clock) = (&self.broker.budgets, self.broker.env.clock.as_ref());
+        let (allowances, clock) = (&self.broker.allowances, self.broker.env.clock.as_ref());
         let mut errors = outcomes.iter().filter_map(|outcome| outcome.as_ref().err());
         if errors.any(|error| matches!(refused_for_now(error), Some(ForNow::NoRoom))) {
-            budgets.note_refused(shard, clock);
+            allowances.note_refused(shard, clock);
         } else if outcomes.iter().any(Result::is_ok) {
-            budgets.note_stored(shard, cost, clock);
+            allowances.note_stored(shard, cost, clock);
         }
         if cost > 0 {
             self.spending.remove(shard, cost);
@@ -356,7 +356,7 @@ impl Queue {
             let packet = packets.entry(shard).or_default();
             // One that waits for its quota is not charged: those behind it would run out of time meanwhile.
             if !alone {
-                let cost = budget::cost(order.publication.content.data.len());
+                let cost = allowance::cost(order.publication.content.data.len());
                 self.spending.add(shard, cost);
                 packet.cost += cost;
             }

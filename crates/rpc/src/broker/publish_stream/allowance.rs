@@ -1,10 +1,10 @@
 //! How the streams of this node divide a shard that has more publishes than it can take.
 //!
 //! Were each held back by its own refusals alone, those that came first would keep the shard full and the others would starve.
-//! So after a refusal they have one budget for what is on its way there. It is halved by each refusal and grows in equal
-//! steps, which also evens out the budgets of several nodes.
+//! So after a refusal they have one allowance for what is on its way there. It is halved by each refusal and grows in equal
+//! steps, which also evens out the allowances of several nodes.
 //!
-//! Invariant: a stream may always have an equal part of the budget on its way, and at least one publish: it waits for its own
+//! Invariant: a stream may always have an equal part of the allowance on its way, and at least one publish: it waits for its own
 //! answers only, never for another stream.
 
 use std::{
@@ -19,22 +19,22 @@ use std::{
 use halley_env::Clock;
 use halley_shard::{ShardId, limits::SHARDS_MAX};
 
-/// The largest budget: twice what a leader replicates at a time. Three of them leave room there for single publishes.
+/// The largest allowance: twice what a leader replicates at a time. Three of them leave room there for single publishes.
 const MOST_BYTES: u64 = 2 * 1024 * 1024;
-/// The least budget, and by how much one grows each time that all of it was stored: an entry of the log.
+/// The least allowance, and by how much one grows each time that all of it was stored: an entry of the log.
 const STEP_BYTES: u64 = 256 * 1024;
 /// What a publish is charged beyond its data.
 const OVERHEAD_BYTES: u64 = 320;
-/// How long after the last refusal a budget ends.
+/// How long after the last refusal an allowance ends.
 const LASTS: Duration = Duration::from_secs(60);
 const UNLIMITED: u64 = u64::MAX;
 
 /// Those of all shards.
 #[derive(Debug, Default)]
-pub(in crate::broker) struct Budgets([Budget; SHARDS_MAX as usize]);
+pub(in crate::broker) struct Allowances([Allowance; SHARDS_MAX as usize]);
 
 #[derive(Debug)]
-struct Budget {
+struct Allowance {
     bytes: AtomicU64,
     /// The second of the monotonic clock at which it ends.
     ends: AtomicU64,
@@ -44,7 +44,7 @@ struct Budget {
     streams: AtomicU64,
 }
 
-impl Default for Budget {
+impl Default for Allowance {
     fn default() -> Self {
         Self {
             bytes: UNLIMITED.into(),
@@ -55,33 +55,33 @@ impl Default for Budget {
     }
 }
 
-impl Budgets {
-    fn of(&self, shard: ShardId) -> &Budget {
+impl Allowances {
+    fn of(&self, shard: ShardId) -> &Allowance {
         &self.0[usize::from(shard.get())]
     }
 
     /// `shard` had no room for a packet.
     pub(super) fn note_refused(&self, shard: ShardId, clock: &dyn Clock) {
-        let budget = self.of(shard);
+        let allowance = self.of(shard);
         let ends = clock.monotonic() + LASTS;
-        budget.ends.store(ends.as_secs(), Relaxed);
-        let half = (budget.bytes.load(Relaxed) / 2).clamp(STEP_BYTES, MOST_BYTES);
-        budget.bytes.fetch_min(half, Relaxed);
+        allowance.ends.store(ends.as_secs(), Relaxed);
+        let half = (allowance.bytes.load(Relaxed) / 2).clamp(STEP_BYTES, MOST_BYTES);
+        allowance.bytes.fetch_min(half, Relaxed);
     }
 
     /// It has stored one of this `cost`.
     pub(super) fn note_stored(&self, shard: ShardId, cost: u64, clock: &dyn Clock) {
-        let budget = self.of(shard);
+        let allowance = self.of(shard);
         let grown = |bytes| match bytes {
             UNLIMITED => None,
-            _ if clock.monotonic().as_secs() >= budget.ends.load(Relaxed) => Some(UNLIMITED),
+            _ if clock.monotonic().as_secs() >= allowance.ends.load(Relaxed) => Some(UNLIMITED),
             _ => {
-                // Streams may exceed a budget with one publish each.
-                let all = budget.away.load(Relaxed).max(bytes);
+                // Streams may exceed an allowance with one publish each.
+                let all = allowance.away.load(Relaxed).max(bytes);
                 Some((bytes + STEP_BYTES * cost / all).min(MOST_BYTES))
             }
         };
-        let _unlimited = budget.bytes.fetch_update(Relaxed, Relaxed, grown);
+        let _unlimited = allowance.bytes.fetch_update(Relaxed, Relaxed, grown);
     }
 }
 
@@ -92,44 +92,44 @@ pub(super) const fn cost(bytes: usize) -> u64 {
 
 /// What one stream has on its way; dropping it gives that back.
 pub(super) struct Spending {
-    budgets: Arc<Budgets>,
+    allowances: Arc<Allowances>,
     /// No entry is zero.
     away: BTreeMap<ShardId, u64>,
 }
 
 impl Spending {
-    pub(super) const fn new(budgets: Arc<Budgets>) -> Self {
+    pub(super) const fn new(allowances: Arc<Allowances>) -> Self {
         let away = BTreeMap::new();
-        Self { budgets, away }
+        Self { allowances, away }
     }
 
-    /// Whether another publish may go to `shard`. What other streams leave of the budget may be used too.
+    /// Whether another publish may go to `shard`. What other streams leave of the allowance may be used too.
     pub(super) fn allows(&self, shard: ShardId) -> bool {
-        let budget = self.budgets.of(shard);
-        let bytes = budget.bytes.load(Relaxed);
-        let within_part = |own: &u64| *own < bytes / budget.streams.load(Relaxed).max(1);
-        budget.away.load(Relaxed) < bytes || self.away.get(&shard).is_none_or(within_part)
+        let allowance = self.allowances.of(shard);
+        let bytes = allowance.bytes.load(Relaxed);
+        let within_part = |own: &u64| *own < bytes / allowance.streams.load(Relaxed).max(1);
+        allowance.away.load(Relaxed) < bytes || self.away.get(&shard).is_none_or(within_part)
     }
 
     /// So much goes to `shard`.
     pub(super) fn add(&mut self, shard: ShardId, cost: u64) {
-        let budget = self.budgets.of(shard);
-        budget.away.fetch_add(cost, Relaxed);
+        let allowance = self.allowances.of(shard);
+        allowance.away.fetch_add(cost, Relaxed);
         *self.away.entry(shard).or_insert_with(|| {
-            budget.streams.fetch_add(1, Relaxed);
+            allowance.streams.fetch_add(1, Relaxed);
             0
         }) += cost;
     }
 
     /// So much of that is back.
     pub(super) fn remove(&mut self, shard: ShardId, cost: u64) {
-        let budget = self.budgets.of(shard);
-        budget.away.fetch_sub(cost, Relaxed);
+        let allowance = self.allowances.of(shard);
+        allowance.away.fetch_sub(cost, Relaxed);
         let own = self.away.get_mut(&shard).expect("it was added");
         *own -= cost;
         if *own == 0 {
             self.away.remove(&shard);
-            budget.streams.fetch_sub(1, Relaxed);
+            allowance.streams.fetch_sub(1, Relaxed);
         }
     }
 }
@@ -161,9 +161,9 @@ mod tests {
 
     #[tokio::test]
     async fn one_that_came_first_makes_room_for_another() {
-        let budgets = Arc::<Budgets>::default();
-        let [mut first, mut second] = [(); 2].map(|()| Spending::new(Arc::clone(&budgets)));
-        budgets.note_refused(SHARD, &SystemClock::new());
+        let allowances = Arc::<Allowances>::default();
+        let [mut first, mut second] = [(); 2].map(|()| Spending::new(Arc::clone(&allowances)));
+        allowances.note_refused(SHARD, &SystemClock::new());
         assert_eq!((fill(&mut first, SHARD), fill(&mut second, SHARD)), (8, 4));
         first.remove(SHARD, MOST_BYTES);
         assert_eq!((fill(&mut first, SHARD), fill(&mut second, SHARD)), (4, 0));
@@ -173,19 +173,19 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_budget_halves_grows_by_steps_and_ends() {
-        let (budgets, clock) = (Arc::<Budgets>::default(), SystemClock::new());
-        let steps = || fill(&mut Spending::new(Arc::clone(&budgets)), SHARD);
+    async fn an_allowance_halves_grows_by_steps_and_ends() {
+        let (allowances, clock) = (Arc::<Allowances>::default(), SystemClock::new());
+        let steps = || fill(&mut Spending::new(Arc::clone(&allowances)), SHARD);
         for left in [8, 4, 2, 1, 1] {
-            budgets.note_refused(SHARD, &clock);
+            allowances.note_refused(SHARD, &clock);
             assert_eq!(steps(), left);
         }
         for (stored, grown) in [(1, 2), (2, 3), (3, 4), (100, 8)] {
-            budgets.note_stored(SHARD, stored * STEP_BYTES, &clock);
+            allowances.note_stored(SHARD, stored * STEP_BYTES, &clock);
             assert_eq!(steps(), grown);
         }
         tokio::time::advance(LASTS).await;
-        budgets.note_stored(SHARD, 1, &clock);
+        allowances.note_stored(SHARD, 1, &clock);
         assert_eq!(steps(), 100);
     }
 }
