@@ -28,6 +28,8 @@ pub const ROUTE_HOPS_MAX: u32 = 3;
 pub const ATTEMPT_MAX: Duration = Duration::from_secs(2);
 /// It doubles up to this where attempts run out at a node that is there: a slow shard would else be sent the same for ever.
 pub const LONG_ATTEMPT_MAX: Duration = Duration::from_secs(8);
+/// How long publishes may wait to be sent while the upstream answers others; then they are refused, so that their publishers slow down.
+pub const UNSENT_MAX: Duration = Duration::from_secs(4);
 /// First bound of the jittered back-off; doubles with every attempt.
 pub const BACKOFF_FIRST: Duration = Duration::from_millis(10);
 /// Last bound of the jittered back-off of a submission or a reading.

@@ -121,6 +121,8 @@ pub struct Patience {
     /// How long they may take altogether where the upstream goes on answering others, as on a full line: copies of them would
     /// only fill it more.
     pub queued: Duration,
+    /// How much of that they may wait to be sent; then they are refused.
+    pub unsent: Duration,
 }
 
 /// How things stand in an upstream's cluster.

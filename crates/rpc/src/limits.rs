@@ -36,8 +36,6 @@ pub(crate) const SUBMITTED_PACKET_BYTES: usize = 256 * 1024;
 pub(crate) const UNSENT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// What each of them is charged beyond its bytes.
 pub(crate) const UNSENT_OVERHEAD_BYTES: usize = 128;
-/// How long publishes may wait to be sent while the upstream answers others; then they are refused, so that their publishers slow down.
-pub(crate) const UNSENT_MAX: Duration = Duration::from_secs(4);
 /// How long a packet that was sent may stay without any answer while the upstream answers others; then the line counts as broken.
 pub(crate) const SENT_MAX: Duration = Duration::from_secs(8);
 /// Bytes to an upstream that the kernel takes beyond those on the line: every other call waits behind them.

@@ -243,6 +243,7 @@ impl Upstream for GrpcUpstream {
             let patience = Patience {
                 attempt: deadline,
                 queued: deadline,
+                unsent: deadline,
             };
             let target = target(cluster, shard);
             let answers = self.submissions.submit(target, vec![command], patience);

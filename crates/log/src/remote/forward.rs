@@ -12,7 +12,7 @@ use halley_shard::{Reply, ShardId, codec};
 
 use super::{Patience, UpstreamError, link::Link};
 use crate::{
-    Cluster, LogError,
+    Cluster, LogError, limits,
     route::{Action, Outcome, Route, Target},
 };
 
@@ -120,7 +120,16 @@ impl<'a> Forwarding<'a> {
         let upstream = self.link.upstream(index);
         let clock = self.link.env().clock.as_ref();
         let queued = self.ends.saturating_sub(clock.monotonic());
-        let patience = Patience { attempt, queued };
+        // Other commands, those of sessions above all, have nobody who could slow down.
+        let unsent = match commands.first().is_some_and(|it| codec::is_publish(it)) {
+            true => limits::UNSENT_MAX.min(queued),
+            false => queued,
+        };
+        let patience = Patience {
+            attempt,
+            queued,
+            unsent,
+        };
         let call =
             upstream.submit_all(self.cluster, self.shard, commands.to_vec(), patience, clock);
         let answers = call.await;

@@ -138,6 +138,7 @@ async fn a_packet_on_its_way_is_answered_by_an_upstream_that_stops() {
     let patience = Patience {
         attempt: PATIENCE,
         queued: PATIENCE,
+        unsent: PATIENCE,
     };
     let submitting = upstream.submit_all(cluster, SHARD, vec![tick(); 2], patience, &*clock);
     let stopping = async {

@@ -15,7 +15,6 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use halley_env::{Spawn, Task, TokioSpawn};
 use halley_log::{LogError, Patience, UpstreamError};
-use halley_shard::codec;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, transport::Channel};
@@ -105,11 +104,6 @@ impl Submissions {
         if count == 0 {
             return Vec::new();
         }
-        // Other commands, those of sessions above all, have nobody who could slow down.
-        let unsent_max = match codec::is_publish(&commands[0]) {
-            true => limits::UNSENT_MAX,
-            false => patience.queued,
-        };
         let attempt = patience.attempt;
         let left = attempt.saturating_sub(RETURN_MAX.min(attempt / 10));
         let queued = self.queue(Packet {
@@ -118,7 +112,7 @@ impl Submissions {
             within_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX),
         });
         match queued {
-            Ok(awaited) => awaited.answers(patience, unsent_max).await,
+            Ok(awaited) => awaited.answers(patience).await,
             Err(error) => vec![Err(error.into()); count],
         }
     }

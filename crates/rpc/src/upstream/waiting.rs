@@ -62,20 +62,20 @@ impl Packet {
 
 impl Awaited {
     /// The answers. An upstream answers each command within an attempt's time of reading it, so while it answers any, these
-    /// wait for their turn: the attempt's time counts from its last answer, within `unsent_max` and [`SENT_MAX`].
-    pub(super) async fn answers(mut self, patience: Patience, unsent_max: Duration) -> Vec<Answer> {
+    /// wait for their turn: the attempt's time counts from its last answer, within `patience` and [`SENT_MAX`].
+    pub(super) async fn answers(mut self, patience: Patience) -> Vec<Answer> {
         let began = Instant::now();
         let mut left = patience.attempt;
         loop {
             if let Ok(answers) = timeout(left, &mut self.answers).await {
                 return answers.expect("no packet is dropped without its answers");
             }
-            left = self.time_left(began, patience, unsent_max);
+            left = self.time_left(began, patience);
         }
     }
 
     /// How much longer to wait. Where that is nothing, the packet has been given its answers.
-    fn time_left(&self, began: Instant, patience: Patience, unsent_max: Duration) -> Duration {
+    fn time_left(&self, began: Instant, patience: Patience) -> Duration {
         // Held until the packet is removed: it must not be sent after it was refused.
         let mut open = self.waiting.open();
         let Some(Open { packets, heard }) = open.as_mut() else {
@@ -93,12 +93,12 @@ impl Awaited {
         let sent = packet.get().sent;
         let own = match sent {
             Some(sent) => SENT_MAX.saturating_sub(sent.elapsed()),
-            None => unsent_max.saturating_sub(waited),
+            None => patience.unsent.saturating_sub(waited),
         };
         let error = match sent {
             _ if is_silent => none_within(patience.attempt),
             _ if !own.min(of_caller).is_zero() => return of_attempt.min(own).min(of_caller),
-            None => unsent(waited, unsent_max.min(patience.queued)),
+            None => unsent(waited, patience.unsent),
             Some(_) if own.is_zero() => none_within(SENT_MAX),
             // No reason to leave this upstream.
             Some(_) => LogError::UnknownOutcome.into(),
@@ -195,14 +195,15 @@ impl Waiting {
 
 #[cfg(test)]
 mod tests {
+    use halley_log::limits::UNSENT_MAX;
     use tokio::time::sleep;
 
     use super::*;
-    use crate::limits::UNSENT_MAX;
 
     const PATIENCE: Patience = Patience {
         attempt: Duration::from_secs(2),
         queued: Duration::from_secs(30),
+        unsent: UNSENT_MAX,
     };
 
     fn reply(id: u64) -> Bytes {
@@ -222,7 +223,7 @@ mod tests {
             waiting.tell(id, Ok(reply(id)));
         }
         assert_eq!(
-            awaited.answers(PATIENCE, UNSENT_MAX).await,
+            awaited.answers(PATIENCE).await,
             [1, 2, 3].map(reply).map(Ok)
         );
     }
@@ -233,18 +234,12 @@ mod tests {
         let ended = waiting.add(1, 2).expect("open");
         let late = waiting.add(3, 2).expect("open");
         waiting.tell(4, Ok(reply(4)));
-        assert_eq!(
-            late.answers(PATIENCE, UNSENT_MAX).await,
-            [Err(silence()), Ok(reply(4))]
-        );
+        assert_eq!(late.answers(PATIENCE).await, [Err(silence()), Ok(reply(4))]);
         waiting.tell(3, Ok(reply(3)));
         waiting.tell(1, Ok(reply(1)));
         let end = UpstreamError::OtherCluster;
         waiting.end(&end);
-        assert_eq!(
-            ended.answers(PATIENCE, UNSENT_MAX).await,
-            [Ok(reply(1)), Err(end)]
-        );
+        assert_eq!(ended.answers(PATIENCE).await, [Ok(reply(1)), Err(end)]);
         assert!(waiting.add(5, 1).is_none());
     }
 
@@ -256,13 +251,9 @@ mod tests {
         let patience = Patience {
             attempt: short,
             queued: short,
+            unsent: short,
         };
-        let answers = |id| {
-            waiting
-                .add(id, 1)
-                .expect("open")
-                .answers(patience, UNSENT_MAX)
-        };
+        let answers = |id| waiting.add(id, 1).expect("open").answers(patience);
         assert_eq!(answers(1).await, [Err(unsent(short, short))]);
         sleep(ATTEMPT_MAX).await;
         assert_eq!(answers(2).await, [Err(none_within(short))]);
@@ -292,12 +283,7 @@ mod tests {
                     waiting.tell(id, Ok(reply(id)));
                 }
             };
-            let timed = async {
-                (
-                    awaited.answers(patience, UNSENT_MAX).await,
-                    began.elapsed().as_secs(),
-                )
-            };
+            let timed = async { (awaited.answers(patience).await, began.elapsed().as_secs()) };
             assert_eq!(tokio::join!(timed, answering).0, (vec![answer], seconds));
             assert!(!waiting.note_sent(id));
         }

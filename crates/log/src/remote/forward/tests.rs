@@ -7,10 +7,10 @@ use std::{
 };
 
 use halley_env::{Clock, Env};
-use halley_shard::{ClusterId, Revision, ShardCount};
+use halley_shard::{ClusterId, Command, Revision, ShardCount};
 
 use super::*;
-use crate::{FollowEnd, RemoteLog, ShardLog as _, Upstream, UpstreamFollow};
+use crate::{FollowEnd, RemoteLog, ShardLog as _, Upstream, UpstreamFollow, route::Minter};
 
 type Answer = Result<Bytes, UpstreamError>;
 
@@ -22,11 +22,13 @@ const FULL: LogError = LogError::Overloaded {
 };
 
 /// Gives commands its answers in turn; once they are used up, it has no room.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Scripted {
     answers: Mutex<VecDeque<Answer>>,
     /// The commands of each attempt, a letter each.
     packets: Mutex<Vec<String>>,
+    /// That of the last attempt.
+    patience: Mutex<Option<Patience>>,
 }
 
 impl Upstream for Scripted {
@@ -50,7 +52,8 @@ impl Upstream for Scripted {
         patience: Patience,
         _: &'a dyn Clock,
     ) -> BoxFuture<'a, Vec<Answer>> {
-        let letters = String::from_utf8(commands.concat()).unwrap();
+        let letters = String::from_utf8_lossy(&commands.concat()).into_owned();
+        *self.patience.lock().unwrap() = Some(patience);
         self.packets.lock().unwrap().push(letters);
         let each = |command| self.submit(cluster, shard, command, patience.attempt);
         Box::pin(join_all(commands.into_iter().map(each)))
@@ -97,7 +100,7 @@ fn lost() -> UpstreamError {
 async fn forwarded(letters: &str, answers: Vec<Answer>) -> (Results, Vec<String>) {
     let upstream = Arc::new(Scripted {
         answers: Mutex::new(answers.into()),
-        packets: Mutex::default(),
+        ..Scripted::default()
     });
     let env = Env::system();
     let log = RemoteLog::new(vec![upstream.clone()], env.clone());
@@ -135,4 +138,29 @@ async fn what_may_be_stored_is_not_refused_after_its_packet_was_divided() {
 #[tokio::test(start_paused = true)]
 async fn no_commands_have_no_results() {
     assert_eq!(forwarded("", Vec::new()).await.0, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn commands_may_queue_until_their_deadline_and_only_publishes_are_refused_earlier() {
+    let (upstream, env) = (Arc::<Scripted>::default(), Env::system());
+    let log = RemoteLog::new(vec![upstream.clone()], env.clone());
+    let stamp = Minter::new().mint(SHARD, env.rng.as_ref());
+    let publish = codec::encode_command(&Command::Publish {
+        stamp,
+        publications: Vec::new(),
+    });
+    let sessions = codec::encode_sessions(&stamp, &[]);
+    let (attempt, queued) = (limits::ATTEMPT_MAX, Duration::from_secs(30));
+    for (command, unsent) in [(publish, limits::UNSENT_MAX), (sessions, queued)] {
+        assert_eq!(log.submit(SHARD, command, queued).await, Err(FULL));
+        let given = *upstream.patience.lock().unwrap();
+        assert_eq!(
+            given,
+            Some(Patience {
+                attempt,
+                queued,
+                unsent
+            })
+        );
+    }
 }
