@@ -8,7 +8,7 @@ use bytes::Bytes;
 use halley_env::Env;
 use halley_shard::{Reply, ShardId};
 
-use crate::{LogError, ShardLog, backoff::Backoff, limits};
+use crate::{LogError, ShardLog, backoff::Backoff, limits, route};
 
 /// Has `log` take `command`, again and again where that is safe, for at most `deadline`.
 pub(crate) async fn repeated<L: ShardLog + ?Sized>(
@@ -25,7 +25,7 @@ pub(crate) async fn repeated<L: ShardLog + ?Sized>(
     loop {
         let left = ends.saturating_sub(env.clock.monotonic());
         let error = match log.submit(shard, command.clone(), left).await {
-            Ok(reply) => return Ok(reply),
+            Ok(reply) => return route::result_of(reply, may_be_stored),
             Err(error) => error,
         };
         may_be_stored |= error == LogError::UnknownOutcome;

@@ -1,8 +1,8 @@
 //! The life of one submission on its way to its shard's leader, and the stamps that make it repeatable.
 //!
 //! Pure: told what happened and the time, [`Route`] says what to do next. Invariant: every attempt sends the
-//! same bytes; once an attempt may have been stored, the end is its reply or [`LogError::UnknownOutcome`],
-//! never an error that says nothing was stored.
+//! same bytes; once an attempt may have been stored, the end is a reply that holds for every copy or
+//! [`LogError::UnknownOutcome`], never an error that says nothing was stored.
 
 use std::{
     collections::BTreeMap,
@@ -11,7 +11,7 @@ use std::{
 };
 
 use halley_env::Rng;
-use halley_shard::{Origin, ProducerId, Reply, ShardId, Stamp};
+use halley_shard::{Origin, ProducerId, Refusal, Reply, ShardId, Stamp};
 
 use crate::{LogError, backoff::Backoff, limits};
 
@@ -162,6 +162,14 @@ impl Route {
         self.may_be_stored
     }
 
+    /// The result of a command to which the shard gave `reply` in the last attempt.
+    ///
+    /// # Errors
+    /// [`LogError::UnknownOutcome`] where it was refused for now, and the copy of an earlier attempt may still be stored.
+    pub fn result_of(&self, reply: Reply) -> Result<Reply, LogError> {
+        result_of(reply, self.may_be_stored)
+    }
+
     /// Takes what became of the attempt.
     pub fn outcome(&mut self, outcome: Outcome, now: Duration, rng: &dyn Rng) {
         match outcome {
@@ -170,7 +178,7 @@ impl Route {
             _ => self.round.hopeful = true,
         }
         match outcome {
-            Outcome::Reply(reply) => self.next = Next::Done(Ok(reply)),
+            Outcome::Reply(reply) => self.next = Next::Done(self.result_of(reply)),
             Outcome::NotReached => self.try_next(now, rng),
             Outcome::NoAnswer => {
                 self.may_be_stored = true;
@@ -260,6 +268,19 @@ impl Route {
             }
             self.next = Next::Wait(now + self.backoff.next(rng));
         }
+    }
+}
+
+/// [`Route::result_of`] for whoever has no route.
+pub(crate) fn result_of(reply: Reply, may_be_stored: bool) -> Result<Reply, LogError> {
+    match reply {
+        // Shards do not remember these: a copy that arrives later is judged anew.
+        Reply::Refused(Refusal::OutOfSequence { .. } | Refusal::Overloaded { .. })
+            if may_be_stored =>
+        {
+            Err(LogError::UnknownOutcome)
+        }
+        reply => Ok(reply),
     }
 }
 

@@ -9,6 +9,7 @@ mod held_back;
 mod hooks;
 mod identity;
 mod joined;
+mod late_copy;
 mod listener;
 mod packets;
 mod peers;

@@ -36,9 +36,19 @@ pub struct Admission {
     wait: Duration,
     /// It may begin a channel, and those of its client are counted.
     may_begin_channel: bool,
+    /// Tells its client's sending of it from any other.
+    sending: Option<u64>,
 }
 
 impl Admission {
+    /// For whoever may publish it more than once although its client sent it once: under the same `sending`, a random number,
+    /// it is not answered as a duplicate.
+    #[must_use]
+    pub fn of_sending(mut self, sending: u64) -> Self {
+        self.sending = Some(sending);
+        self
+    }
+
     /// Whether it goes at once. One that does not holds up all that are published together with it.
     #[must_use]
     pub fn is_immediate(&self) -> bool {
@@ -99,6 +109,7 @@ impl Publisher {
             wait,
             may_begin_channel: quotas.counts_channels(client)
                 && !quotas.is_known(publication.channel.hash64()),
+            sending: None,
         }
     }
 
@@ -169,9 +180,7 @@ impl Publisher {
             ends,
         };
         // One draw tells this sending from any other of the same numbers.
-        let origin = Origin::Client {
-            submission: self.env.rng.next_u64(),
-        };
+        let drawn = self.env.rng.next_u64();
         let tells_clients = self.tells_clients_apart();
         let publishes = admitted.iter().map(|(admission, publication)| {
             let Admission { client, stream, .. } = *admission;
@@ -179,7 +188,9 @@ impl Publisher {
                 producer: stream.producer,
                 sequence: stream.sequence,
                 previous: stream.previous,
-                origin,
+                origin: Origin::Client {
+                    submission: admission.sending.unwrap_or(drawn),
+                },
             };
             let client = (tells_clients && client.is_known()).then_some(client);
             (client, stamp, *publication)

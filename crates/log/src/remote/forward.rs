@@ -63,7 +63,8 @@ impl<'a> Forwarding<'a> {
                 Action::Try { target, patience } => {
                     let mut outcomes = self.attempt(commands, target, patience).await;
                     if outcomes.iter().all(Result::is_ok) {
-                        return outcomes.into_iter().flatten().map(Ok).collect();
+                        let replies = outcomes.into_iter().flatten();
+                        return replies.map(|reply| route.result_of(reply)).collect();
                     }
                     if outcomes.iter().any(|outcome| *outcome != outcomes[0]) {
                         return self.apart(&route, commands, &outcomes).await;
@@ -99,7 +100,7 @@ impl<'a> Forwarding<'a> {
             let (outcome, mut route) = (same[0].clone(), route.clone());
             async move {
                 match outcome {
-                    Ok(reply) => vec![Ok(reply); together.len()],
+                    Ok(reply) => vec![route.result_of(reply); together.len()],
                     Err(outcome) => {
                         route.outcome(outcome, env.clock.monotonic(), env.rng.as_ref());
                         self.along(route, together).await

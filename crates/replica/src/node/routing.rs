@@ -61,7 +61,7 @@ impl Node {
         });
         for (count, routed) in join_all(packets).await {
             match routed {
-                Ok(replies) => results.extend(replies.into_iter().map(Ok)),
+                Ok(each) => results.extend(each),
                 Err(error) => results.extend(std::iter::repeat_n(Err(error), count)),
             }
         }
@@ -78,17 +78,17 @@ impl Node {
         command: Bytes,
         deadline: Duration,
     ) -> Result<Reply, LogError> {
-        let mut replies = self.route(id, Packet::of(command), deadline).await?;
-        replies.pop().ok_or(LogError::UnknownOutcome)
+        let mut results = self.route(id, Packet::of(command), deadline).await?;
+        results.pop().unwrap_or(Err(LogError::UnknownOutcome))
     }
 
-    /// Brings a packet to whoever leads: the one place on a replica where a command is sent again.
+    /// Brings a packet to whoever leads: the one place on a replica where a command is sent again. The outer error is that of all its commands.
     async fn route(
         &self,
         id: ShardId,
         packet: Packet,
         deadline: Duration,
-    ) -> Result<Vec<Reply>, LogError> {
+    ) -> Result<Vec<Result<Reply, LogError>>, LogError> {
         let clock = &self.env.clock;
         let ends = clock.monotonic().saturating_add(deadline);
         let shard = self.formed_shard(id, deadline).await?;
@@ -111,7 +111,7 @@ impl Node {
         let mut tried: Vec<Target> = Vec::new();
         loop {
             match route.action(clock.monotonic()) {
-                Action::Done(result) => return result.map(|reply| vec![reply]),
+                Action::Done(result) => return result.map(|reply| vec![Ok(reply)]),
                 Action::SleepUntil(until) => {
                     known = self.pause(&shard, &route, known, until).await?;
                     tried.clear();
@@ -130,7 +130,9 @@ impl Node {
                     let trying = self.try_once(&shard, to, &packet, patience);
                     let (outcome, newer) = trying.await;
                     let outcome = match judged(outcome, place, &tried) {
-                        Break(replies) => return Ok(replies),
+                        Break(replies) => {
+                            return Ok(replies.into_iter().map(|it| route.result_of(it)).collect());
+                        }
                         Continue(outcome) => outcome,
                     };
                     route.outcome(outcome, clock.monotonic(), self.env.rng.as_ref());

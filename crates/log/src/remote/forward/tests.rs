@@ -7,7 +7,7 @@ use std::{
 };
 
 use halley_env::{Clock, Env};
-use halley_shard::{ClusterId, Command, Revision, ShardCount};
+use halley_shard::{ClusterId, Command, Refusal, Revision, ShardCount};
 
 use super::*;
 use crate::{FollowEnd, RemoteLog, ShardLog as _, Upstream, UpstreamFollow, route::Minter};
@@ -162,5 +162,24 @@ async fn commands_may_queue_until_their_deadline_and_only_publishes_are_refused_
                 unsent
             })
         );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_for_now_says_nothing_of_a_copy_that_had_no_answer() {
+    let (sequence, previous) = (2, 1);
+    let (what, value, limit) = ("publish streams remembered by the shard", 1, 1);
+    for refusal in [
+        Refusal::OutOfSequence { sequence, previous },
+        Refusal::Overloaded { what, value, limit },
+    ] {
+        let reply = Reply::Refused(refusal);
+        let refused = || Ok(codec::encode_reply(&reply));
+        let mut answers = vec![refused(), Err(lost()), Err(lost())];
+        answers.extend([refused(), Err(lost()), refused()]);
+        let (results, packets) = forwarded("abc", answers).await;
+        let unknown = Err(LogError::UnknownOutcome);
+        assert_eq!(results, [Ok(reply), unknown.clone(), unknown]);
+        assert_eq!(packets, ["abc", "bc", "c"]);
     }
 }

@@ -5,7 +5,8 @@
 //! again, and with it all behind it that was refused for its sake; fewer go at a time then. Until then nothing behind it goes: that
 //! would be refused as well, and so on for as long as the client has more.
 //!
-//! Invariant: every publish is answered, in its place; nothing waits for one behind it but in its packet.
+//! Invariant: every publish is answered, in its place; nothing waits for one behind it but in its packet. One whose outcome was unknown once
+//! is never said not to be stored, unless it is refused for good.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -45,6 +46,8 @@ pub(super) struct Order {
 
 type Outcome = Result<(Published, Cursor), PublishError>;
 
+const UNKNOWN: PublishError = PublishError::Log(LogError::UnknownOutcome);
+
 /// Those that go to their shard together.
 #[derive(Default)]
 struct Packet {
@@ -67,8 +70,8 @@ impl Packet {
     }
 }
 
-/// A packet that was handed on, its cost, and what came of each in it.
-type HandedOn = BoxFuture<'static, (Vec<(u64, Order)>, u64, Vec<Outcome>)>;
+/// A packet that was handed on, and what came of each in it.
+type HandedOn = BoxFuture<'static, (Packet, Vec<Outcome>)>;
 
 struct Entry {
     sequence: u64,
@@ -77,6 +80,8 @@ struct Entry {
     state: State,
     /// When it has to be answered, where it could not be handed on for good at once.
     ends: Option<Duration>,
+    /// A copy of it may have been stored, or still be.
+    may_be_stored: bool,
 }
 
 enum State {
@@ -91,6 +96,8 @@ enum State {
 pub(super) struct Queue {
     broker: Arc<Broker>,
     client: ClientAddress,
+    /// Tells this stream from others by which its client sends the same numbers.
+    sending: u64,
     entries: VecDeque<Entry>,
     /// Place of the oldest one; each further one has the next.
     first: u64,
@@ -115,6 +122,7 @@ impl Queue {
     pub(super) fn new(broker: Arc<Broker>, client: ClientAddress) -> Self {
         Self {
             spending: Spending::new(Arc::clone(&broker.allowances)),
+            sending: broker.env.rng.next_u64(),
             broker,
             client,
             entries: VecDeque::new(),
@@ -162,6 +170,7 @@ impl Queue {
             bytes,
             state,
             ends: None,
+            may_be_stored: false,
         });
     }
 
@@ -193,7 +202,7 @@ impl Queue {
     async fn wait(&mut self) {
         tokio::select! {
             biased;
-            Some((orders, cost, outcomes)) = self.on_their_way.next() => {
+            Some((Packet { orders, cost, ends, .. }, outcomes)) = self.on_their_way.next() => {
                 self.away -= orders.len();
                 self.note_back(orders[0].1.shard, cost, &outcomes);
                 if outcomes.iter().any(Result::is_ok) {
@@ -204,7 +213,11 @@ impl Queue {
                         Some(_) => self.doubtful.insert(place),
                         None => self.doubtful.remove(&place),
                     };
-                    self.entry(place).state = State::Back(order, outcome);
+                    let entry = self.entry(place);
+                    if matches!(outcome, Err(UNKNOWN)) {
+                        (entry.may_be_stored, entry.ends) = (true, ends);
+                    }
+                    entry.state = State::Back(order, outcome);
                 }
             }
             () = over(self.pause.as_mut()) => self.pause = None,
@@ -264,6 +277,7 @@ impl Queue {
         };
         match refused_for_now(error) {
             Some(ForNow::OutOfSequence) => self.follows(order),
+            Some(ForNow::Unknown) => self.follows(order) && !self.is_late(*ends),
             Some(ForNow::NoRoom) => !self.is_late(*ends),
             None => false,
         }
@@ -290,6 +304,7 @@ impl Queue {
                 self.settled.insert(order.shard, oldest.sequence);
                 (Err(status::of_publish(&error)), false)
             }
+            State::Back(..) if oldest.may_be_stored => (Err(status::of_publish(&UNKNOWN)), false),
             State::Back(_, Err(error)) => (Err(status::of_publish(&error)), false),
             State::RefusedHere(rejection) => (Err(rejection), true),
             State::Waits(..) | State::OnItsWay => unreachable!("it has its answer"),
@@ -316,10 +331,9 @@ impl Queue {
         for (place, entry) in (self.first..).zip(&mut self.entries) {
             entry.state = match std::mem::replace(&mut entry.state, State::OnItsWay) {
                 State::Back(mut order, Err(error)) if refused_for_now(&error).is_some() => {
-                    let is_out_of_sequence =
-                        matches!(refused_for_now(&error), Some(ForNow::OutOfSequence));
-                    had_no_room |= !is_out_of_sequence;
-                    if place == self.first && is_out_of_sequence {
+                    let has_no_room = matches!(refused_for_now(&error), Some(ForNow::NoRoom));
+                    had_no_room |= has_no_room;
+                    if place == self.first && !has_no_room {
                         // The one before it is settled, whether the shard still remembers that or not.
                         order.stream.previous = None;
                     }
@@ -361,7 +375,7 @@ impl Queue {
                 packet.cost += cost;
             }
             packet.orders.push((place, order));
-            packet.admissions.push(admission);
+            packet.admissions.push(admission.of_sending(self.sending));
             packet.ends = packet.ends.into_iter().chain(ends).min();
             let is_full = alone || packet.orders.len() == limits::STREAM_PACKET_MAX;
             if is_full && let Some(packet) = packets.remove(&shard) {
@@ -417,16 +431,16 @@ impl Queue {
         place == self.first || (self.pace.allows(self.away) && self.spending.allows(shard))
     }
 
-    fn send(&mut self, packet: Packet) {
+    fn send(&mut self, mut packet: Packet) {
         let broker = Arc::clone(&self.broker);
         self.on_their_way.push(Box::pin(async move {
-            let left = packet.ends.map_or(broker.config.deadline, |ends| {
-                ends.saturating_sub(broker.env.clock.monotonic())
-            });
+            let now = broker.env.clock.monotonic();
+            let ends = packet.ends.get_or_insert(now + broker.config.deadline);
+            let left = ends.saturating_sub(now);
             let publications = packet.orders.iter().map(|(_, order)| &order.publication);
-            let admitted = packet.admissions.into_iter().zip(publications).collect();
+            let admitted = packet.admissions.drain(..).zip(publications).collect();
             let outcomes = broker.publisher.publish_admitted(admitted, left).await;
-            (packet.orders, packet.cost, outcomes)
+            (packet, outcomes)
         }));
     }
 
@@ -442,12 +456,15 @@ impl Queue {
 /// What may be otherwise when it is handed on again.
 enum ForNow {
     OutOfSequence,
+    /// Said before the deadline of one that was out of sequence after an attempt without an answer.
+    Unknown,
     NoRoom,
 }
 
 fn refused_for_now(error: &PublishError) -> Option<ForNow> {
     match error {
         PublishError::Refused(Refusal::OutOfSequence { .. }) => Some(ForNow::OutOfSequence),
+        PublishError::Log(LogError::UnknownOutcome) => Some(ForNow::Unknown),
         PublishError::Log(error) if error.is_of_the_moment() => Some(ForNow::NoRoom),
         _ => None,
     }
