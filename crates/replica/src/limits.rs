@@ -65,6 +65,10 @@ pub(crate) const SNAPSHOT_LATE_BYTES: u64 = 48 * 1024 * 1024;
 pub(crate) const SNAPSHOT_AGAIN: Duration = Duration::from_secs(2);
 /// How long a follower may leave an append unanswered before the stream is given up.
 pub(crate) const APPEND_ANSWER_MAX: Duration = Duration::from_secs(3);
+/// It has a second more for so many bytes of the append: all groups share the line to it.
+pub(crate) const APPEND_BYTES_A_SECOND_MIN: u64 = 64 * 1024;
+/// Heartbeats in a row that may have no answer in time before their stream is given up.
+pub(crate) const HEARTBEATS_LATE_MAX: usize = 12;
 /// How long a voter may take to answer a candidate: it syncs its vote first.
 pub(crate) const VOTE_ANSWER_MAX: Duration = APPEND_ANSWER_MAX;
 
@@ -116,6 +120,9 @@ pub(crate) const ELECTED_WITHIN: Duration = Duration::from_secs(5);
 pub(crate) const RETIRE_EVERY: Duration = Duration::from_secs(1);
 /// How often a shard's leader lets time pass where something is due.
 pub(crate) const TICK_EVERY: Duration = Duration::from_secs(1);
+/// Commands go on waiting at a leader that was heard within this, or has heard its majority; and how often that is looked at.
+pub(crate) const LEADER_SILENT_MAX: Duration = Duration::from_millis(1_500);
+pub(crate) const LEADER_LOOKED_AT_EVERY: Duration = Duration::from_millis(500);
 /// Bytes of commands sent to another node and not yet answered.
 pub(crate) const SUBMITTED_BYTES_MAX: u64 = 2 * PROPOSALS_BYTES_MAX;
 /// How often a node looks whether the process of a leader has ended whose streams did, and how many times.

@@ -38,7 +38,9 @@ pub(crate) const UNSENT_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub(crate) const UNSENT_OVERHEAD_BYTES: usize = 128;
 /// How long a packet that was sent may stay without any answer while the upstream answers others; then the line counts as broken.
 pub(crate) const SENT_MAX: Duration = Duration::from_secs(8);
-/// Bytes to an upstream that the kernel takes beyond those on the line: every other call waits behind them.
+/// How often an edge whose commands have no answer yet is told that they are not lost.
+pub(crate) const PENDING_TOLD_EVERY: Duration = Duration::from_millis(500);
+/// Bytes to another node that the kernel takes beyond those on the line: every heartbeat and call waits behind them.
 pub(crate) const KERNEL_UNSENT_BYTES: u32 = 64 * 1024;
 /// Items that a subscription takes at once.
 pub(crate) const TAKE_ITEMS: usize = 256;

@@ -90,7 +90,9 @@ impl GrpcPeers {
         // Also those to other addresses that are no longer used.
         links.retain(|_, link| !link.is_down());
         let dial = Dial::new(to, self.tls.clone(), limits::RAFT_CONNECT_WITHIN);
-        let dial = dial.knowing(&self.names);
+        let dial = dial
+            .knowing(&self.names)
+            .queueing(limits::KERNEL_UNSENT_BYTES);
         let within = match purpose {
             Purpose::Urgent => limits::RAFT_KEEP_ALIVE_WITHIN,
             Purpose::Bulk => limits::SNAPSHOT_KEEP_ALIVE_WITHIN,

@@ -103,7 +103,7 @@ pub(crate) const TABLE: &[Setting] = settings! {
     "raft.heartbeat_ms" "HALLEY_RAFT_HEARTBEAT_MS" "raft-heartbeat-ms" Integer "100" "MILLISECONDS"
         "Milliseconds between two heartbeats of a leader, 10 to 10000 and less than `raft.election_min_ms`"
     "raft.election_min_ms" "HALLEY_RAFT_ELECTION_MIN_MS" "raft-election-min-ms" Integer "250" "MILLISECONDS"
-        "Lower bound of a random wait before a replica stands for election: more than `raft.heartbeat_ms`, less than `raft.election_max_ms`. Replicas have to answer each other within the difference to `raft.heartbeat_ms`, so distant sites need more"
+        "Lower bound of a random wait before a replica stands for election: more than `raft.heartbeat_ms`, less than `raft.election_max_ms`. Replicas have to answer each other well within it, so distant sites need more"
     "raft.election_max_ms" "HALLEY_RAFT_ELECTION_MAX_MS" "raft-election-max-ms" Integer "350" "MILLISECONDS"
         "Upper bound of that wait, and the time without a leader after which it begins, at most 60000. A leader whose machine is gone is replaced after this time plus a random time between `raft.election_min_ms` and `raft.election_max_ms`; one whose process has ended, at once"
     "replace.after_seconds" "HALLEY_REPLACE_AFTER_SECONDS" "replace-after-seconds" Integer "60" "SECONDS"

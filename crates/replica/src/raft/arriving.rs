@@ -58,7 +58,7 @@ impl<S: Stream<Item = Request> + Unpin> Arriving<S> {
             tokio::select! {
                 biased;
                 () = self.unwritten.room() => {}
-                // The leader gives the stream up by then, which only reading it would show.
+                // The leader may have given the stream up by then, which only reading it would show.
                 () = self.clock.sleep(limits::APPEND_ANSWER_MAX) => return None,
             }
         }
@@ -84,7 +84,8 @@ impl<S: Stream<Item = Request> + Unpin> Arriving<S> {
     }
 }
 
-fn bytes_of(request: &Request) -> usize {
+/// Of its entries' commands.
+pub(super) fn bytes_of(request: &Request) -> usize {
     let bytes = |entry: &Entry| match &entry.payload {
         EntryPayload::Normal(payload) => payload.0.len(),
         _ => 0,

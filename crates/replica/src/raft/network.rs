@@ -188,11 +188,10 @@ impl Link {
         note: impl Fn(AppendedForm),
     ) -> Option<Appended> {
         loop {
-            let most = limits::APPEND_ANSWER_MAX;
             // What is sent meanwhile has its own time.
             let left = || match unanswered.since() {
-                Some(since) => (since + most).saturating_sub(clock.monotonic()),
-                None => most,
+                Some(since) => (since + unanswered.patience()).saturating_sub(clock.monotonic()),
+                None => limits::APPEND_ANSWER_MAX,
             };
             let next = tokio::select! {
                 biased;
@@ -233,19 +232,19 @@ impl Link {
         request: &AppendEntriesRequest<Types>,
     ) -> Result<AppendedForm, PeerError> {
         let message = message::encode(&AppendForm::from(request));
-        // Given back once the answer is there: whoever calls may stop waiting.
-        if let Some(mut kept) = self.kept().take()
+        if let Some(kept) = self.kept()
             && let Ok(answer) = kept.beat(message.clone()).await
         {
-            *self.kept() = Some(kept);
             return Ok(answer);
         }
+        *self.kept() = None;
         let head = message::encode(&self.head());
         let (up, answered_by) = Heartbeats::new(head);
-        let mut opened = answered_by(self.open(Lane::Append, up).await?);
-        let answer = opened.beat(message).await?;
-        *self.kept() = Some(opened);
-        Ok(answer)
+        // Raft stops waiting here where the line is too slow for any answer to count. The follower then hears nothing, and
+        // may elect a leader that is nearer.
+        let opened = answered_by(self.open(Lane::Append, up).await?);
+        let answer = self.kept().insert(opened).beat(message).await;
+        answer.inspect_err(|_| *self.kept() = None)
     }
 
     async fn send_snapshot(

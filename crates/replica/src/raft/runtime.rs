@@ -44,7 +44,7 @@ pub(crate) struct Ticks {
     origin: Instant,
     /// Between two of them.
     every: Duration,
-    /// Nobody is missed for so long after he was heard; and an answer may take as long.
+    /// Nobody is missed for so long after he was heard.
     quiet: Duration,
     /// How long Raft would wait for a vote.
     election_min: Duration,
@@ -84,8 +84,8 @@ impl Ticks {
             return duration.max(limits::VOTE_ANSWER_MAX);
         }
         // Raft waits for the answer to a heartbeat until the next one is due. From a distant site it comes later, and without
-        // any a leader would soon take no proposal.
-        duration.max(self.quiet)
+        // any a leader would soon take no proposal. The next one is still in time: nobody stands within `election_max`.
+        duration.max(self.election_min)
     }
 
     /// The first of the moments at which something may be due, and that is not before `moment`.
@@ -266,7 +266,7 @@ mod tests {
         let clock = SystemClock::new();
         let ticks = Ticks::new(&clock, ms(100), ms(350));
         let answered = Runtime::ticking(ticks, async {
-            Runtime::timeout(ms(90), clock.sleep(ms(240))).await.is_ok()
+            Runtime::timeout(ms(90), clock.sleep(ms(340))).await.is_ok()
         });
         assert!(answered.await);
     }

@@ -10,7 +10,8 @@ use std::{
 
 use openraft::raft::AppendEntriesRequest;
 
-use super::{LogId, Types};
+use super::{LogId, Types, arriving::bytes_of};
+use crate::limits;
 
 /// Of one stream.
 #[derive(Debug, Default)]
@@ -23,6 +24,8 @@ struct Owed {
     answered: u64,
     /// When something was sent while nothing was owed, or answered since.
     since: Duration,
+    /// Bytes of the largest message since nothing was owed.
+    largest: u64,
 }
 
 fn number(place: Option<LogId>) -> u64 {
@@ -40,8 +43,9 @@ impl Unanswered {
         let mut owed = self.owed();
         if last.is_some() || owed.sent == 0 {
             if owed.sent <= owed.answered {
-                owed.since = now;
+                (owed.since, owed.largest) = (now, 0);
             }
+            owed.largest = owed.largest.max(bytes_of(request) as u64);
             owed.sent = owed.sent.max(number(last.or(request.prev_log_id)));
         }
     }
@@ -51,6 +55,13 @@ impl Unanswered {
         let mut owed = self.owed();
         owed.answered = owed.answered.max(number(matched));
         owed.since = now;
+    }
+
+    /// How long the next answer may take. A message that is given up on its way is sent again from its beginning, so a follower
+    /// behind a narrow line would never get a large one that had no more time than a small one.
+    pub(super) fn patience(&self) -> Duration {
+        let on_the_line = self.owed().largest / limits::APPEND_BYTES_A_SECOND_MIN;
+        limits::APPEND_ANSWER_MAX + Duration::from_secs(on_the_line)
     }
 
     /// Since when an answer is waited for, if one is.
