@@ -17,6 +17,8 @@ pub(crate) enum Kind {
     Reorder,
     /// Bits of frames flip.
     Corrupt,
+    /// A link carries few bits a second; frames queue, and are lost where too many do.
+    Narrow,
     /// Nothing passes between two halves of the cluster.
     Partition,
     /// Nothing passes from one node to another; it does the other way.
@@ -76,6 +78,7 @@ pub(crate) const ALL: &[Kind] = &[
     Kind::Duplicate,
     Kind::Reorder,
     Kind::Corrupt,
+    Kind::Narrow,
     Kind::Partition,
     Kind::OneWay,
     Kind::IsolateLeader,
@@ -127,6 +130,7 @@ impl Kind {
             Self::Duplicate => "duplicate",
             Self::Reorder => "reorder",
             Self::Corrupt => "corrupt",
+            Self::Narrow => "narrow",
             Self::Partition => "partition",
             Self::OneWay => "one-way",
             Self::IsolateLeader => "isolate-leader",
@@ -181,6 +185,7 @@ impl Kind {
             | Self::Duplicate
             | Self::Reorder
             | Self::Corrupt
+            | Self::Narrow
             | Self::Partition
             | Self::OneWay
             | Self::IsolateLeader => Takes::Links,

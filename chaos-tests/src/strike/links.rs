@@ -1,4 +1,4 @@
-//! What happens to frames between nodes: late, lost, twice, out of order, damaged, cut.
+//! What happens to frames between nodes: late, lost, twice, out of order, damaged, queued, cut.
 //!
 //! Invariant: a strike imposes a rule of its own on its links, beside those of others, and takes back that alone; what the
 //! switch counted on these links is its proof.
@@ -90,6 +90,7 @@ fn strength(kind: Kind, dice: &mut Dice) -> Rule {
             rule.delay = Duration::from_millis(dice.between(1, 20));
         }
         Kind::Corrupt => rule.corrupt = share(dice.between(10, 150)),
+        Kind::Narrow => rule.bits_per_second = 64_000 << dice.between(0, 5),
         _ => rule.cut = true,
     }
     rule
@@ -115,7 +116,7 @@ fn may_be_spared(sent: u64, chance: f64) -> bool {
 /// Frames that felt it.
 fn effect(kind: Kind, counts: &Counts) -> u64 {
     match kind {
-        Kind::Delay => counts.delayed,
+        Kind::Delay | Kind::Narrow => counts.delayed,
         Kind::Loss => counts.dropped,
         Kind::Duplicate => counts.duplicated,
         Kind::Reorder => counts.reordered,
