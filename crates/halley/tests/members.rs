@@ -19,6 +19,8 @@ mod ends;
 mod formation;
 #[path = "members/laggard.rs"]
 mod laggard;
+#[path = "members/lines.rs"]
+mod lines;
 #[path = "members/majority.rs"]
 mod majority;
 #[path = "members/names.rs"]

@@ -67,6 +67,8 @@ pub struct Route {
     backoff: Backoff,
     /// An attempt may have been stored.
     may_be_stored: bool,
+    /// The last attempt was the second in a row at its target.
+    is_second: bool,
     /// What this round of targets has said of a majority.
     round: Round,
     /// Why the last attempt failed.
@@ -113,6 +115,7 @@ impl Route {
             longer: BTreeMap::new(),
             backoff: Backoff::new(limits::BACKOFF_LAST),
             may_be_stored: false,
+            is_second: false,
             round: Round::default(),
             last: LogError::NoLeader { shard },
             next: Next::Try,
@@ -147,13 +150,18 @@ impl Route {
 
     /// The last attempt has ended `now` at a target that is there. If it ran out of time, the next one there has longer.
     pub fn note_wait(&mut self, now: Duration) {
-        let (target, began) = self.attempt;
-        let given = self.patience(target);
-        // A target that is told the time left may answer a little before.
-        if now >= began + given * 7 / 8 {
-            let longer = (given * 2).min(limits::LONG_ATTEMPT_MAX);
+        if self.has_run_out(now) {
+            let (target, _) = self.attempt;
+            let longer = (self.patience(target) * 2).min(limits::LONG_ATTEMPT_MAX);
             self.longer.insert(target.0, longer);
         }
+    }
+
+    /// Whether the last attempt has had its time by `now`.
+    fn has_run_out(&self, now: Duration) -> bool {
+        let (target, began) = self.attempt;
+        // A target that is told the time left may answer a little before.
+        now >= began + self.patience(target) * 7 / 8
     }
 
     /// Whether an attempt may have been stored: then its end is its reply, or unknown.
@@ -232,6 +240,11 @@ impl Route {
         match error {
             LogError::UnknownOutcome => {
                 self.may_be_stored = true;
+                // Said early, it is a refusal after a change of leader: this target works, and the next may be the one that is gone.
+                if !self.is_second && !self.has_run_out(now) {
+                    self.is_second = true;
+                    return;
+                }
                 self.note_wait(now);
             }
             // The same bytes are refused everywhere (unless an attempt went to a newer node).
@@ -257,6 +270,7 @@ impl Route {
     /// On to the next target, at once while there is one that has not been tried since the last wait.
     fn try_next(&mut self, now: Duration, rng: &dyn Rng) {
         self.target = Target((self.target.0 + 1) % self.targets);
+        self.is_second = false;
         self.tried += 1;
         if self.tried >= self.targets {
             self.tried = 0;

@@ -107,6 +107,19 @@ pub trait ShardLog: Debug + Send + Sync + 'static {
         Box::pin(join_all(commands.into_iter().map(each)))
     }
 
+    /// As [`ShardLog::submit_all`], for another node that tries elsewhere after `deadline`. Commands that only wait for their turn
+    /// at the leader would wait there twice then: they may take until `queued`.
+    fn submit_forwarded<'a>(
+        &'a self,
+        shard: ShardId,
+        commands: Vec<Bytes>,
+        deadline: Duration,
+        _queued: Duration,
+        env: &'a Env,
+    ) -> BoxFuture<'a, Vec<Result<Reply, LogError>>> {
+        self.submit_all(shard, commands, deadline, env)
+    }
+
     /// Follows a shard from now on; interests are given to the returned end.
     fn follow(&self, shard: ShardId) -> Box<dyn Following>;
 

@@ -159,7 +159,18 @@ impl ShardLog for Replica {
         deadline: Duration,
         _env: &'a Env,
     ) -> BoxFuture<'a, Vec<Result<Reply, LogError>>> {
-        Box::pin(self.node.submit_all(shard, commands, deadline))
+        Box::pin(self.node.submit_all(shard, commands, deadline, deadline))
+    }
+
+    fn submit_forwarded<'a>(
+        &'a self,
+        shard: ShardId,
+        commands: Vec<Bytes>,
+        deadline: Duration,
+        queued: Duration,
+        _env: &'a Env,
+    ) -> BoxFuture<'a, Vec<Result<Reply, LogError>>> {
+        Box::pin(self.node.submit_all(shard, commands, deadline, queued))
     }
 
     fn follow(&self, shard: ShardId) -> Box<dyn Following> {

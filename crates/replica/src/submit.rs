@@ -62,6 +62,7 @@ struct Queued {
     packets: mpsc::UnboundedReceiver<Sending>,
     /// It did not fit the last message.
     held: Option<Sending>,
+    waiting: Arc<Mutex<Awaited>>,
 }
 
 impl fmt::Debug for Submitter {
@@ -132,16 +133,17 @@ impl Submitter {
             ..LaneHead::default()
         };
         let (up, packets) = mpsc::unbounded_channel();
+        let waiting = Arc::new(Mutex::new(Awaited::default()));
         let queued = Queued {
             packets,
             held: None,
+            waiting: Arc::clone(&waiting),
         };
         let first = stream::iter([message::encode(&head)]);
         let rest = stream::unfold(queued, async |mut queued| {
             let submissions = waiting_in(&mut queued).await?;
             Some((message::encode(&submissions), queued))
         });
-        let waiting = Arc::new(Mutex::new(Awaited::default()));
         let reading = read(
             Arc::clone(self.asker.peers()),
             address,
@@ -201,12 +203,13 @@ async fn read(
 }
 
 /// The oldest that wait to be sent, as many as fit one entry: so its leader takes each packet as a whole. `None` once nobody sends
-/// any more.
+/// any more. What was given up meanwhile, as for another leader, does not take the line.
 async fn waiting_in(queued: &mut Queued) -> Option<Submissions> {
-    let mut next = match queued.held.take() {
-        Some(held) => Some(held),
-        None => Some(queued.packets.recv().await?),
-    };
+    let is_wanted = |sending: &Sending| awaited(&queued.waiting).keeps(sending.first);
+    let mut next = queued.held.take().filter(is_wanted);
+    while next.is_none() {
+        next = Some(queued.packets.recv().await?).filter(is_wanted);
+    }
     let (mut submissions, mut size) = (Vec::new(), Size::default());
     while let Some(sending) = next.take_if(|sending| size.grow(sending.packet.size)) {
         let each = (sending.first..).zip(sending.packet.commands.iter());
@@ -215,8 +218,46 @@ async fn waiting_in(queued: &mut Queued) -> Option<Submissions> {
             group: u32::from(sending.group),
             command: command.clone(),
         }));
-        next = queued.packets.try_recv().ok();
+        next = std::iter::from_fn(|| queued.packets.try_recv().ok()).find(is_wanted);
     }
     queued.held = next;
     Some(Submissions { submissions })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::limits::{PACK_BYTES_MAX, SUBMITTED_BYTES_MAX};
+
+    #[tokio::test]
+    async fn what_was_given_up_is_not_sent_and_leaves_its_room() {
+        let (up, packets) = mpsc::unbounded_channel();
+        let waiting = Arc::<Mutex<Awaited>>::default();
+        let send = || {
+            let packet = Packet::of(vec![0; PACK_BYTES_MAX].into());
+            let (first, outcome) = awaited(&waiting).add(&packet).expect("room");
+            assert!(
+                up.send(Sending {
+                    first,
+                    group: 1,
+                    packet
+                })
+                .is_ok()
+            );
+            (first, outcome)
+        };
+        let mut queued = Queued {
+            packets,
+            held: None,
+            waiting: Arc::clone(&waiting),
+        };
+        for _ in 0..4 {
+            for _ in 0..SUBMITTED_BYTES_MAX / PACK_BYTES_MAX as u64 / 2 {
+                drop(send());
+            }
+            let ((wanted, _outcome), _given_up_once_it_is_held) = (send(), send());
+            let sent = waiting_in(&mut queued).await.expect("a message");
+            assert!(sent.submissions.iter().map(|it| it.id).eq([wanted]));
+        }
+    }
 }

@@ -220,3 +220,14 @@ fn attempts_get_longer_at_a_target_that_says_that_time_ran_out() {
     assert_eq!(seconds_given(unknown(), false), [2; 7]);
     assert_eq!(seconds_given(Outcome::NoAnswer, true), [2; 7]);
 }
+
+#[test]
+fn a_target_that_says_early_that_the_outcome_is_unknown_is_asked_once_more() {
+    let mut route = route(3);
+    let targets = [100, 200, 300, 400].map(|now| {
+        let target = tried(&route.action(ms(now)));
+        route.outcome(Outcome::Failed(LogError::UnknownOutcome), ms(now), &Zero);
+        target
+    });
+    assert_eq!(targets, [0, 0, 1, 1]);
+}

@@ -72,6 +72,9 @@ pub struct SubmitRequest {
     /// The next request follows at once and belongs to the same packet. A node that does not know this takes each by itself.
     #[prost(bool, tag = "5")]
     pub with_next: bool,
+    /// Milliseconds that it may take instead while it only waits for its turn at the leader. Whoever sets this understands `pending`.
+    #[prost(uint64, tag = "6")]
+    pub queued_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SubmitResponse {
@@ -80,6 +83,9 @@ pub struct SubmitResponse {
     /// Beside an error that there is no leader: no majority is reached either, and asking again is of no use for now.
     #[prost(bool, tag = "5")]
     pub without_majority: bool,
+    /// Without an outcome: the requests up to `id` have arrived, and those that have no answer will get one.
+    #[prost(bool, tag = "6")]
+    pub pending: bool,
     #[prost(oneof = "submit_response::Outcome", tags = "1, 3, 4")]
     pub outcome: ::core::option::Option<submit_response::Outcome>,
 }

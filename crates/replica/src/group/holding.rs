@@ -7,7 +7,7 @@ use std::time::Duration;
 use openraft::{Instant as _, async_runtime::WatchReceiver as _};
 
 use super::Group;
-use crate::limits;
+use crate::{identity::NodeId, limits};
 
 impl Group {
     /// Completes once an entry should be proposed. Cancel-safe.
@@ -31,6 +31,21 @@ impl Group {
         self.unwritten.was_full()
     }
 
+    /// Whether `leader` leads and was heard lately; where it is this node, whether a majority was.
+    pub(crate) fn is_led_by(&self, leader: NodeId) -> bool {
+        let silence = match leader == self.ground.me {
+            true => self.silence_of_majority().unwrap_or(Duration::MAX),
+            false => self.silence_of_leaders(),
+        };
+        self.leader() == Some(leader) && silence < limits::LEADER_SILENT_MAX
+    }
+
+    /// How long ago this leader sent the last that a majority has answered.
+    fn silence_of_majority(&self) -> Option<Duration> {
+        let heard = self.raft.metrics().borrow_watched().last_quorum_acked;
+        heard.map(|heard| heard.elapsed())
+    }
+
     async fn majority_heard(&self) {
         let mut metrics = self.raft.metrics();
         while let Some(left) = self.wait_for_majority() {
@@ -48,10 +63,9 @@ impl Group {
     /// behind their syncs. So it does between an election and the first answers. Refused publishes try the other nodes, of
     /// which one may never answer, and come again in any order, which slows their streams down for long.
     fn wait_for_majority(&self) -> Option<Duration> {
-        let heard = self.raft.metrics().borrow_watched().last_quorum_acked;
         let refused_after = self.ground.timing.election_max;
-        let silence = match heard {
-            Some(heard) => heard.elapsed(),
+        let silence = match self.silence_of_majority() {
+            Some(silence) => silence,
             None => refused_after + self.leadership.led_for(self.clock().as_ref()),
         };
         // The entry takes a moment to get there.

@@ -47,17 +47,19 @@ impl Node {
         voters.iter().copied().chain([self.me()]).collect()
     }
 
-    /// Has `commands` ordered and applied by the shard's leader, in as few packets as may be; a result for each.
+    /// Has `commands` ordered and applied by the shard's leader, in as few packets as may be; a result for each. Those
+    /// that wait for their turn there have `queued` instead of `deadline`.
     pub(crate) async fn submit_all(
         &self,
         id: ShardId,
         commands: Vec<Bytes>,
         deadline: Duration,
+        queued: Duration,
     ) -> Vec<Result<Reply, LogError>> {
         let mut results = Vec::with_capacity(commands.len());
         let packets = Packet::cut(commands).map(async |packet| {
             let count = packet.commands.len();
-            (count, self.route(id, packet, deadline).await)
+            (count, self.route(id, packet, deadline, queued).await)
         });
         for (count, routed) in join_all(packets).await {
             match routed {
@@ -78,7 +80,9 @@ impl Node {
         command: Bytes,
         deadline: Duration,
     ) -> Result<Reply, LogError> {
-        let mut results = self.route(id, Packet::of(command), deadline).await?;
+        let mut results = self
+            .route(id, Packet::of(command), deadline, deadline)
+            .await?;
         results.pop().unwrap_or(Err(LogError::UnknownOutcome))
     }
 
@@ -88,9 +92,11 @@ impl Node {
         id: ShardId,
         packet: Packet,
         deadline: Duration,
+        queued: Duration,
     ) -> Result<Vec<Result<Reply, LogError>>, LogError> {
         let clock = &self.env.clock;
-        let ends = clock.monotonic().saturating_add(deadline);
+        let began = clock.monotonic();
+        let [ends, queued_until] = [deadline, queued].map(|time| began.saturating_add(time));
         let shard = self.formed_shard(id, deadline).await?;
         let targets = self.targets(&shard);
         let place = |node: NodeId| targets.iter().position(|it| *it == node).map(Target);
@@ -99,14 +105,7 @@ impl Node {
             let first = known.and_then(place).or_else(|| place(self.me()));
             first.unwrap_or(Target(0))
         };
-        let now = clock.monotonic();
-        let mut route = Route::new(
-            id,
-            targets.len(),
-            first(known),
-            now,
-            ends.saturating_sub(now),
-        );
+        let mut route = Route::new(id, targets.len(), first(known), began, deadline);
         // Nobody is tried twice on another's word before a wait: hints may be older than what they speak of.
         let mut tried: Vec<Target> = Vec::new();
         loop {
@@ -127,7 +126,7 @@ impl Node {
                 Action::Try { target, patience } => {
                     tried.push(target);
                     let to = (targets[target.0], known);
-                    let trying = self.try_once(&shard, to, &packet, patience);
+                    let trying = self.try_once(&shard, to, &packet, (patience, queued_until));
                     let (outcome, newer) = trying.await;
                     let outcome = match judged(outcome, place, &tried) {
                         Break(replies) => {
@@ -183,25 +182,40 @@ impl Node {
         }
     }
 
-    /// Tries one node for at most `patience`, unless somebody else than it and the one known before is heard to lead: what came
+    /// Tries one node until the attempt is over, or somebody else than it and the one known before is heard to lead: what came
     /// of it, nothing where nothing was sent; and that leader.
     async fn try_once(
         &self,
         shard: &Arc<Shard>,
         (to, known): (NodeId, Option<NodeId>),
         packet: &Packet,
-        patience: Duration,
+        (patience, ends): (Duration, Duration),
     ) -> (Option<packer::Outcome>, Option<NodeId>) {
         let pushed = AtomicU64::new(0);
         let leader = tokio::select! {
             biased;
             outcome = self.attempt(shard, to, packet.clone(), &pushed) => return (outcome, None),
             leader = newer(shard, known, to) => Some(leader),
-            () = self.env.clock.sleep(patience) => None,
+            () = self.attempt_over(shard, to, patience, ends) => None,
         };
         let unknown = packer::Outcome::Unanswered(Unanswered::Unknown);
         let withdrawn = shard.packer.withdraw(pushed.load(Relaxed));
         ((!withdrawn).then_some(unknown), leader)
+    }
+
+    /// Completes after `patience`, or later for as long as `to` is at work as the leader, up to `ends`. There the packet waits
+    /// for its turn, and a copy would only make the queue longer.
+    async fn attempt_over(&self, shard: &Shard, to: NodeId, patience: Duration, ends: Duration) {
+        let (clock, group) = (&self.env.clock, &shard.group);
+        clock.sleep(patience).await;
+        loop {
+            let left = ends.saturating_sub(clock.monotonic());
+            let is_at_work = group.is_led_by(to) && !self.reach.is_alone(group.id());
+            if left.is_zero() || !is_at_work {
+                return;
+            }
+            clock.sleep(left.min(limits::LEADER_LOOKED_AT_EVERY)).await;
+        }
     }
 
     /// One attempt at one node; `None` when nothing was sent. `pushed` is the packet's number if it waits here.

@@ -3,7 +3,7 @@
 //!
 //! Invariant: a packet is said not to be stored only where that was said of every command in it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map::Entry};
 
 use halley_log::LogError;
 use halley_shard::codec;
@@ -67,6 +67,18 @@ impl Awaited {
         };
         self.packets.insert(first, sent);
         Ok((first, outcome))
+    }
+
+    /// Whether the packet that begins with `first`, and was not sent yet, is still waited for. One that is not is forgotten.
+    pub(super) fn keeps(&mut self, first: u64) -> bool {
+        let Entry::Occupied(packet) = self.packets.entry(first) else {
+            return false;
+        };
+        let is_given_up = packet.get().answer.is_closed();
+        if is_given_up {
+            self.bytes -= packet.remove().cost;
+        }
+        !is_given_up
     }
 
     /// Notes what became of a command; its packet, if that was the last.

@@ -7,6 +7,7 @@ use futures_util::stream::{self, BoxStream, FuturesUnordered, StreamExt};
 use halley_env::BoxFuture;
 use halley_log::LogError;
 use halley_shard::{Reply, codec};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tonic::Status;
 
 use super::Peer;
@@ -26,6 +27,9 @@ struct Submitting {
     on_their_way: FuturesUnordered<BoxFuture<'static, Vec<peer::SubmitResponse>>>,
     /// How many commands these have.
     away: usize,
+    /// The newest of them, where the other node wants to be told what is pending; and when that is due.
+    newest: Option<u64>,
+    telling: Interval,
 }
 
 /// Commands that go to the log together.
@@ -33,6 +37,7 @@ struct Submitting {
 struct Packet {
     target: Option<peer::Target>,
     within_ms: u64,
+    queued_ms: u64,
     ids: Vec<u64>,
     commands: Vec<Bytes>,
     bytes: usize,
@@ -43,6 +48,9 @@ pub(crate) fn answers(
     peer: Peer,
     requests: Requests,
 ) -> BoxStream<'static, Result<peer::SubmitResponse, Status>> {
+    let every = limits::PENDING_TOLD_EVERY;
+    let mut telling = interval_at(Instant::now() + every, every);
+    telling.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // It goes from answer to answer, and is large.
     let state = Box::new(Submitting {
         peer,
@@ -50,6 +58,8 @@ pub(crate) fn answers(
         arriving: None,
         on_their_way: FuturesUnordered::new(),
         away: 0,
+        newest: None,
+        telling,
     });
     stream::unfold(state, |mut state| async move {
         let answers = state.next().await?;
@@ -73,6 +83,9 @@ impl Submitting {
                 Some(answers) = self.on_their_way.next() => {
                     self.away -= answers.len();
                     return Some(answers.into_iter().map(Ok).collect());
+                }
+                _ = self.telling.tick(), if self.away > 0 && self.newest.is_some() => {
+                    return Some(self.newest.into_iter().map(pending).map(Ok).collect());
                 }
                 request = receive(requests) => match request {
                     Ok(Some(request)) => self.take(request),
@@ -101,6 +114,7 @@ impl Submitting {
         let packet = self.arriving.get_or_insert_with(|| Packet {
             target,
             within_ms,
+            queued_ms: request.queued_ms,
             ..Packet::default()
         });
         packet.bytes += request.command.len();
@@ -114,6 +128,12 @@ impl Submitting {
     /// Has what has arrived of a packet go to the log.
     fn hand_on(&mut self) {
         if let Some(packet) = self.arriving.take() {
+            if self.away == 0 {
+                self.telling.reset();
+            }
+            if packet.queued_ms > 0 {
+                self.newest = packet.ids.last().copied();
+            }
             self.away += packet.ids.len();
             let submitting = submit(self.peer.clone(), packet);
             self.on_their_way.push(Box::pin(submitting));
@@ -131,24 +151,34 @@ async fn submit(peer: Peer, packet: Packet) -> Vec<peer::SubmitResponse> {
             let refused = |id| peer::SubmitResponse {
                 id,
                 outcome: Some(Outcome::Refused(reason.to_owned())),
-                without_majority: false,
+                ..peer::SubmitResponse::default()
             };
             return ids.map(refused).collect();
         }
     };
-    let within = Duration::from_millis(packet.within_ms).min(peer.deadline);
-    let submitting = (peer.log).submit_all(shard, packet.commands, within, &peer.env);
+    let time = |ms| Duration::from_millis(ms).min(peer.deadline);
+    let (within, queued) = (time(packet.within_ms), time(packet.queued_ms));
+    let submitting = (peer.log).submit_forwarded(shard, packet.commands, within, queued, &peer.env);
     ids.zip(submitting.await).map(answer).collect()
 }
 
 fn answer((id, result): (u64, Result<Reply, LogError>)) -> peer::SubmitResponse {
     peer::SubmitResponse {
         id,
+        pending: false,
         without_majority: matches!(result, Err(LogError::NoMajority { .. })),
         outcome: Some(match result {
             Ok(reply) => Outcome::Reply(codec::encode_reply(&reply)),
             Err(error) => Outcome::Error(error.encode()),
         }),
+    }
+}
+
+fn pending(id: u64) -> peer::SubmitResponse {
+    peer::SubmitResponse {
+        id,
+        pending: true,
+        ..peer::SubmitResponse::default()
     }
 }
 

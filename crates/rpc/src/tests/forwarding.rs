@@ -8,7 +8,7 @@ use halley_shard::{Command, ShardId, codec};
 use super::{packets::Counting, *};
 use crate::{
     GrpcUpstream, PeerConfig, PeerServer,
-    limits::{STREAM_PACKET_MAX, SUBMITTED_PACKET_BYTES, UNSENT_BYTES_MAX},
+    limits::{PENDING_TOLD_EVERY, STREAM_PACKET_MAX, SUBMITTED_PACKET_BYTES, UNSENT_BYTES_MAX},
     listening::Guests,
     peer::{Peer, submissions::answers},
     proto::peer::{self, submit_response::Outcome},
@@ -56,6 +56,7 @@ async fn taken(sent: Vec<(u32, Bytes, bool)>, ends: bool) -> (Vec<usize>, Vec<bo
         command,
         id,
         within_ms: 30_000,
+        queued_ms: 0,
         with_next,
     };
     let rest = stream::pending().take(usize::from(!ends));
@@ -86,6 +87,35 @@ async fn a_packet_ends_with_its_shard_and_with_what_has_arrived() {
         let (packets, stored) = taken(sent.clone().collect(), ends).await;
         assert_eq!(packets, [1, 1, 1, 2]);
         assert_eq!(stored, [true, true, true, false, true, true]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_an_edge_that_understands_it_is_told_what_is_pending() {
+    for (queued_ms, told) in [(0, vec![]), (30_000, vec![(7, true); 3])] {
+        let log = Counting::new(memory(Settings::default()));
+        let cluster = log.formed().await.id.get();
+        let request = peer::SubmitRequest {
+            target: Some(peer::Target { cluster, shard: 0 }),
+            command: tick(),
+            id: 7,
+            within_ms: 2_000,
+            queued_ms,
+            with_next: false,
+        };
+        let requests = stream::iter([Ok(request)]).chain(stream::pending());
+        let stays = std::future::pending().boxed().shared();
+        let peer = Peer::new(log.clone(), PATIENCE, Guests::of(1), stays, Env::system());
+        let mut answers = answers(peer, requests.boxed()).map_ok(|it| (it.id, it.pending));
+        let mut for_a_while = async || {
+            let over = tokio::time::sleep(PENDING_TOLD_EVERY * 7 / 2);
+            let heard = answers.by_ref().take_until(over).try_collect::<Vec<_>>();
+            heard.await.expect("no error")
+        };
+        let held = log.gate.write().await;
+        assert_eq!(for_a_while().await, told);
+        drop(held);
+        assert_eq!(for_a_while().await, [(7, false)]);
     }
 }
 

@@ -52,6 +52,7 @@ struct Packet {
     target: peer::Target,
     commands: Vec<Bytes>,
     within_ms: u64,
+    queued_ms: u64,
 }
 
 impl Packet {
@@ -70,6 +71,7 @@ impl Packet {
             command,
             id,
             within_ms: self.within_ms,
+            queued_ms: self.queued_ms,
             with_next: id + 1 < end,
         })
     }
@@ -104,12 +106,15 @@ impl Submissions {
         if count == 0 {
             return Vec::new();
         }
-        let attempt = patience.attempt;
-        let left = attempt.saturating_sub(RETURN_MAX.min(attempt / 10));
+        let left_ms = |time: Duration| {
+            let left = time.saturating_sub(RETURN_MAX.min(time / 10));
+            u64::try_from(left.as_millis()).unwrap_or(u64::MAX)
+        };
         let queued = self.queue(Packet {
             target,
             commands,
-            within_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX),
+            within_ms: left_ms(patience.attempt),
+            queued_ms: left_ms(patience.queued),
         });
         match queued {
             Ok(awaited) => awaited.answers(patience).await,
@@ -194,6 +199,7 @@ async fn read(
             let mut answers = answers.into_inner();
             loop {
                 match answers.message().await {
+                    Ok(Some(answer)) if answer.pending => waiting.note_pending(answer.id),
                     Ok(Some(answer)) => waiting.tell(answer.id, to_answer(answer)),
                     Ok(None) => break Status::unavailable("the upstream ended the stream"),
                     Err(status) => break status,

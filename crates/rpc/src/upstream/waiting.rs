@@ -40,7 +40,7 @@ pub(super) struct Awaited {
 struct Packet {
     answers: Vec<Option<Answer>>,
     missing: usize,
-    /// When it was sent, or got its last answer since.
+    /// When it was sent, or last heard of since.
     sent: Option<Instant>,
     told: oneshot::Sender<Vec<Answer>>,
 }
@@ -61,8 +61,8 @@ impl Packet {
 }
 
 impl Awaited {
-    /// The answers. An upstream answers each command within an attempt's time of reading it, so while it answers any, these
-    /// wait for their turn: the attempt's time counts from its last answer, within `patience` and [`SENT_MAX`].
+    /// The answers. An upstream answers each command within an attempt's time of reading it, or says that it is pending. So while it
+    /// answers any, these wait for their turn: the attempt's time counts from its last answer, within `patience` and [`SENT_MAX`].
     pub(super) async fn answers(mut self, patience: Patience) -> Vec<Answer> {
         let began = Instant::now();
         let mut left = patience.attempt;
@@ -157,6 +157,16 @@ impl Waiting {
         })
     }
 
+    /// The upstream has the commands up to `id`, and will answer them.
+    pub(super) fn note_pending(&self, id: u64) {
+        if let Some(Open { packets, heard }) = self.open().as_mut() {
+            *heard = Some(Instant::now());
+            packets
+                .range_mut(..=id)
+                .for_each(|(_, it)| it.sent = *heard);
+        }
+    }
+
     /// Takes the answer to one command.
     pub(super) fn tell(&self, id: u64, answer: Answer) {
         if let Some(packet) = self.note(id, answer) {
@@ -241,6 +251,25 @@ mod tests {
         waiting.end(&end);
         assert_eq!(ended.answers(PATIENCE).await, [Ok(reply(1)), Err(end)]);
         assert!(waiting.add(5, 1).is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn what_is_pending_is_waited_for_until_the_upstream_falls_silent() {
+        let (waiting, began) = (Arc::new(Waiting::new()), Instant::now());
+        let sent = async |id| {
+            let awaited = waiting.add(id, 1).expect("open");
+            waiting.note_sent(id);
+            (awaited.answers(PATIENCE).await, began.elapsed().as_secs())
+        };
+        let upstream = async {
+            for _ in 0..20 {
+                sleep(Duration::from_secs(1)).await;
+                waiting.note_pending(1);
+            }
+        };
+        let (pending, not_arrived, ()) = tokio::join!(sent(1), sent(2), upstream);
+        assert_eq!(pending, (vec![Err(silence())], 22));
+        assert_eq!(not_arrived, (vec![Err(none_within(SENT_MAX))], 8));
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,0 +1,127 @@
+//! Lines between replicas that carry less than is published.
+
+mod cluster;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use cluster::Cluster;
+use halley_log::LogError;
+use halley_shard::{
+    ChannelName, Content, Origin, ProducerId, Publication, Reply, ShardId, Stamp, codec,
+};
+use tokio::time::{Instant, sleep, timeout};
+
+/// Each such event is an entry of its own.
+const LARGE: usize = 200_000;
+
+const fn seconds(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}
+
+/// So many large publishes of one stream, from number 1 on.
+fn numbered(producer: u8, count: u64) -> Vec<Bytes> {
+    let publication = Publication {
+        channel: ChannelName::parse("/a").expect("a name"),
+        content: Content {
+            data: vec![b'x'; LARGE].into(),
+            ..Content::default()
+        },
+        key: None,
+    };
+    let publishes = (1..=count).map(|sequence| {
+        let stamp = Stamp {
+            producer: ProducerId([producer; 16]),
+            sequence,
+            previous: (sequence > 1).then(|| sequence - 1),
+            origin: Origin::Client { submission: 1 },
+        };
+        (None, stamp, &publication)
+    });
+    codec::encode_publishes(&publishes.collect::<Vec<_>>())
+}
+
+/// Gives `commands` to `node` as an edge does: for two seconds, or thirty in the leader's queue.
+async fn forward(
+    cluster: &Cluster,
+    node: usize,
+    commands: Vec<Bytes>,
+) -> Vec<Result<Reply, LogError>> {
+    let (log, env) = (cluster.log(node), cluster::env(0));
+    let results = log.submit_forwarded(ShardId::new(0), commands, seconds(2), seconds(30), &env);
+    results.await
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_waits_for_its_turn_at_the_leader_is_replicated_once() {
+    let mut cluster = Cluster::three(120).await;
+    let leader = cluster.leader().await;
+    let (follower, gone) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.stop(gone).await;
+    cluster
+        .net
+        .slow_down(&cluster.address(follower), seconds(1));
+    let ways = [
+        (leader, false),
+        (follower, false),
+        (leader, true),
+        (follower, true),
+    ];
+    for (producer, (node, is_forwarded)) in (1..).zip(ways) {
+        let (before, began) = (cluster.lacks(leader, gone).await, Instant::now());
+        let (log, env, commands) = (cluster.log(node), cluster::env(0), numbered(producer, 20));
+        let results = match is_forwarded {
+            true => forward(&cluster, node, commands).await,
+            false => (log.submit_all(ShardId::new(0), commands, seconds(30), &env)).await,
+        };
+        let is_stored = |result: &_| matches!(result, Ok(Reply::Published(_)));
+        assert!(results.iter().all(is_stored), "{producer}: {results:?}");
+        assert!(began.elapsed() > seconds(4), "they have not waited");
+        assert_eq!(cluster.lacks(leader, gone).await - before, 20);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_is_cut_off_keeps_no_edge_waiting() {
+    for after_leader in [0, 1] {
+        let cluster = Cluster::three(121).await;
+        let node = (cluster.leader().await + after_leader) % 3;
+        cluster.net.silence(&cluster.address(node));
+        let began = Instant::now();
+        let results = forward(&cluster, node, numbered(1, 1)).await;
+        assert_eq!(results, [Err(LogError::UnknownOutcome)]);
+        assert_eq!(began.elapsed(), seconds(2));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_by_the_next_leader_says_nothing_of_the_copy_that_the_last_one_got() {
+    let cluster = Cluster::three(122).await;
+    let leader = cluster.leader().await;
+    let second = || numbered(1, 2).split_off(1);
+    let refused = forward(&cluster, (leader + 1) % 3, second()).await;
+    assert!(matches!(refused[..], [Ok(Reply::Refused(_))]));
+    cluster.net.silence(&cluster.address(leader));
+    let began = Instant::now();
+    let results = forward(&cluster, (leader + 1) % 3, second()).await;
+    assert_eq!(results, [Err(LogError::UnknownOutcome)]);
+    assert!(began.elapsed() < seconds(2), "no leader has answered");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_catches_up_where_one_append_takes_many_seconds() {
+    let mut cluster = Cluster::three(123).await;
+    let leader = cluster.leader().await;
+    let slow = (leader + 1) % 3;
+    cluster.stop(slow).await;
+    forward(&cluster, leader, numbered(1, 15)).await;
+    assert!(cluster.lacks(leader, slow).await >= 15);
+    cluster.net.slow_down(&cluster.address(slow), seconds(5));
+    cluster.start(slow).await;
+    let level = async {
+        while cluster.lacks(leader, slow).await > 0 {
+            sleep(seconds(1)).await;
+        }
+    };
+    timeout(seconds(60), level).await.expect("it catches up");
+}
