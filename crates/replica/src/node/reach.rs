@@ -294,7 +294,10 @@ impl Node {
         let deaf = groups.iter().flat_map(|group| group.deaf());
         let deaf = deaf.filter(|node| there.contains(node)).collect();
         let silent = named(silent.copied().collect(), "not heard");
-        let deaf = named(deaf, "takes no events: its disk may be full");
+        let deaf = named(
+            deaf,
+            "takes no events: its disk may be full, or the line to it too slow",
+        );
         let why: Vec<_> = silent.into_iter().chain(deaf).collect();
         match why.is_empty() {
             true => String::new(),
