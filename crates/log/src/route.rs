@@ -164,6 +164,11 @@ impl Route {
         now >= began + self.patience(target) * 7 / 8
     }
 
+    /// Goes on until `ends` at least.
+    pub fn prolong(&mut self, ends: Duration) {
+        self.ends = self.ends.max(ends);
+    }
+
     /// Whether an attempt may have been stored: then its end is its reply, or unknown.
     #[must_use]
     pub const fn may_be_stored(&self) -> bool {
@@ -240,7 +245,7 @@ impl Route {
         match error {
             LogError::UnknownOutcome => {
                 self.may_be_stored = true;
-                // Said early, it is a refusal after a change of leader: this target works, and the next may be the one that is gone.
+                // An early answer mostly follows a change of leader: this target works, and the next may be the one that is gone.
                 if !self.is_second && !self.has_run_out(now) {
                     self.is_second = true;
                     return;

@@ -163,7 +163,9 @@ impl Submitter {
             .lanes
             .lock()
             .expect("nobody panics while holding the lanes");
-        lanes.clear();
+        for lane in std::mem::take(&mut *lanes).into_values() {
+            awaited(&lane.waiting).end().for_each(drop);
+        }
     }
 }
 

@@ -41,15 +41,21 @@ fn numbered(producer: u8, count: u64) -> Vec<Bytes> {
     codec::encode_publishes(&publishes.collect::<Vec<_>>())
 }
 
+const fn is_stored(result: &Result<Reply, LogError>) -> bool {
+    matches!(result, Ok(Reply::Published(_)))
+}
+
 /// Gives `commands` to `node` as an edge does: for two seconds, or thirty in the leader's queue.
-async fn forward(
+fn forward(
     cluster: &Cluster,
     node: usize,
     commands: Vec<Bytes>,
-) -> Vec<Result<Reply, LogError>> {
+) -> impl Future<Output = Vec<Result<Reply, LogError>>> + use<> {
     let (log, env) = (cluster.log(node), cluster::env(0));
-    let results = log.submit_forwarded(ShardId::new(0), commands, seconds(2), seconds(30), &env);
-    results.await
+    async move {
+        log.submit_forwarded(ShardId::new(0), commands, seconds(2), seconds(30), &env)
+            .await
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -74,11 +80,40 @@ async fn what_waits_for_its_turn_at_the_leader_is_replicated_once() {
             true => forward(&cluster, node, commands).await,
             false => (log.submit_all(ShardId::new(0), commands, seconds(30), &env)).await,
         };
-        let is_stored = |result: &_| matches!(result, Ok(Reply::Published(_)));
         assert!(results.iter().all(is_stored), "{producer}: {results:?}");
         assert!(began.elapsed() > seconds(4), "they have not waited");
         assert_eq!(cluster.lacks(leader, gone).await - before, 20);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_has_waited_long_goes_on_to_the_next_leader() {
+    let mut cluster = Cluster::three(124).await;
+    let leader = cluster.leader().await;
+    for follower in [(leader + 1) % 3, (leader + 2) % 3] {
+        cluster
+            .net
+            .slow_down(&cluster.address(follower), seconds(60));
+    }
+    let forwarding = tokio::spawn(forward(&cluster, (leader + 1) % 3, numbered(1, 1)));
+    sleep(seconds(4)).await;
+    assert!(!forwarding.is_finished());
+    cluster.cut_power(leader).await;
+    cluster.net.heal();
+    let results = forwarding.await.expect("no panic");
+    assert!(results.iter().all(is_stored), "{results:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn publishes_wait_for_their_turn_at_a_single_replica_too() {
+    let mut cluster = Cluster::new(1, 125);
+    cluster.start_all().await;
+    cluster.served(0).await;
+    cluster.places[0].hang.delay_syncs(1_000);
+    let began = Instant::now();
+    let results = forward(&cluster, 0, numbered(1, 20)).await;
+    assert!(results.iter().all(is_stored), "{results:?}");
+    assert!(began.elapsed() > seconds(4), "they have not waited");
 }
 
 #[tokio::test(start_paused = true)]

@@ -119,6 +119,8 @@ async fn burst(node: &Node, name: &str) {
         receipts.push(stream.send(event).await.expect("it is taken"));
     }
     for (place, receipt) in (0..).zip(receipts) {
-        assert_eq!(receipt.await.expect(name).offset, place / 8 + 1, "{name}");
+        let stored = receipt.await.expect(name);
+        assert_eq!(stored.offset, place / 8 + 1, "{name}");
+        assert!(!stored.duplicate, "{name}: the client had to send it again");
     }
 }

@@ -83,7 +83,7 @@ pub struct SubmitResponse {
     /// Beside an error that there is no leader: no majority is reached either, and asking again is of no use for now.
     #[prost(bool, tag = "5")]
     pub without_majority: bool,
-    /// Without an outcome: the requests up to `id` have arrived, and those that have no answer will get one.
+    /// Without an outcome: the requests up to `id` that have no answer yet will get one.
     #[prost(bool, tag = "6")]
     pub pending: bool,
     #[prost(oneof = "submit_response::Outcome", tags = "1, 3, 4")]

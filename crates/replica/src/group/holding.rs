@@ -34,10 +34,12 @@ impl Group {
     /// Whether `leader` leads and was heard lately; where it is this node, whether a majority was.
     pub(crate) fn is_led_by(&self, leader: NodeId) -> bool {
         let silence = match leader == self.ground.me {
+            true if self.known_voters().len() <= 1 => Duration::ZERO,
             true => self.silence_of_majority().unwrap_or(Duration::MAX),
             false => self.silence_of_leaders(),
         };
-        self.leader() == Some(leader) && silence < limits::LEADER_SILENT_MAX
+        let longest = limits::LEADER_SILENT_MAX.max(self.ground.timing.election_max);
+        self.leader() == Some(leader) && silence < longest
     }
 
     /// How long ago this leader sent the last that a majority has answered.

@@ -32,6 +32,15 @@ use crate::{
     shard::Shard,
 };
 
+/// What has ended an attempt.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum End {
+    Outcome,
+    /// This other node is heard to lead.
+    Leader(NodeId),
+    Time,
+}
+
 impl Node {
     /// The nodes that a shard's command may be sent to, this one among them.
     fn targets(&self, shard: &Shard) -> Arc<[NodeId]> {
@@ -94,9 +103,9 @@ impl Node {
         deadline: Duration,
         queued: Duration,
     ) -> Result<Vec<Result<Reply, LogError>>, LogError> {
-        let clock = &self.env.clock;
+        let (clock, rng) = (&self.env.clock, self.env.rng.as_ref());
         let began = clock.monotonic();
-        let [ends, queued_until] = [deadline, queued].map(|time| began.saturating_add(time));
+        let [mut ends, queued_until] = [deadline, queued].map(|time| began.saturating_add(time));
         let shard = self.formed_shard(id, deadline).await?;
         let targets = self.targets(&shard);
         let place = |node: NodeId| targets.iter().position(|it| *it == node).map(Target);
@@ -120,29 +129,34 @@ impl Node {
                 }
                 Action::Try { target, .. } if !self.is_worth_trying(&shard, targets[target.0]) => {
                     tried.push(target);
-                    let rng = self.env.rng.as_ref();
                     route.outcome(Outcome::NotReached, clock.monotonic(), rng);
                 }
                 Action::Try { target, patience } => {
                     tried.push(target);
                     let to = (targets[target.0], known);
                     let trying = self.try_once(&shard, to, &packet, (patience, queued_until));
-                    let (outcome, newer) = trying.await;
+                    let (outcome, end) = trying.await;
                     let outcome = match judged(outcome, place, &tried) {
                         Break(replies) => {
                             return Ok(replies.into_iter().map(|it| route.result_of(it)).collect());
                         }
                         Continue(outcome) => outcome,
                     };
-                    route.outcome(outcome, clock.monotonic(), self.env.rng.as_ref());
-                    if newer.is_some() {
-                        known = newer;
-                        tried.clear();
-                    } else if self.answering_nodes().contains(&to.0) {
-                        route.note_wait(clock.monotonic());
+                    let now = clock.monotonic();
+                    route.outcome(outcome, now, rng);
+                    if now >= ends && end != End::Time {
+                        // Its time went by in a queue. It goes to the next leader with those behind it.
+                        ends = queued_until.min(now.saturating_add(deadline));
+                        route.prolong(ends);
                     }
-                    if let Some(target) = newer.and_then(place) {
-                        route.lead(target);
+                    if let End::Leader(newer) = end {
+                        known = Some(newer);
+                        tried.clear();
+                        if let Some(target) = place(newer) {
+                            route.lead(target);
+                        }
+                    } else if self.answering_nodes().contains(&to.0) {
+                        route.note_wait(now);
                     }
                 }
             }
@@ -183,24 +197,24 @@ impl Node {
     }
 
     /// Tries one node until the attempt is over, or somebody else than it and the one known before is heard to lead: what came
-    /// of it, nothing where nothing was sent; and that leader.
+    /// of it, nothing where nothing was sent.
     async fn try_once(
         &self,
         shard: &Arc<Shard>,
         (to, known): (NodeId, Option<NodeId>),
         packet: &Packet,
         (patience, ends): (Duration, Duration),
-    ) -> (Option<packer::Outcome>, Option<NodeId>) {
+    ) -> (Option<packer::Outcome>, End) {
         let pushed = AtomicU64::new(0);
-        let leader = tokio::select! {
+        let end = tokio::select! {
             biased;
-            outcome = self.attempt(shard, to, packet.clone(), &pushed) => return (outcome, None),
-            leader = newer(shard, known, to) => Some(leader),
-            () = self.attempt_over(shard, to, patience, ends) => None,
+            outcome = self.attempt(shard, to, packet.clone(), &pushed) => return (outcome, End::Outcome),
+            leader = newer(shard, known, to) => End::Leader(leader),
+            () = self.attempt_over(shard, to, patience, ends) => End::Time,
         };
         let unknown = packer::Outcome::Unanswered(Unanswered::Unknown);
         let withdrawn = shard.packer.withdraw(pushed.load(Relaxed));
-        ((!withdrawn).then_some(unknown), leader)
+        ((!withdrawn).then_some(unknown), end)
     }
 
     /// Completes after `patience`, or later for as long as `to` is at work as the leader, up to `ends`. There the packet waits

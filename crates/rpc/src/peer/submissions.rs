@@ -85,7 +85,9 @@ impl Submitting {
                     return Some(answers.into_iter().map(Ok).collect());
                 }
                 _ = self.telling.tick(), if self.away > 0 && self.newest.is_some() => {
-                    return Some(self.newest.into_iter().map(pending).map(Ok).collect());
+                    // Those that are not read for want of room are not lost either.
+                    let up_to = self.newest.filter(|_| room).unwrap_or(u64::MAX);
+                    return Some(vec![Ok(pending(up_to))]);
                 }
                 request = receive(requests) => match request {
                     Ok(Some(request)) => self.take(request),

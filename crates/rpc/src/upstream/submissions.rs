@@ -106,15 +106,14 @@ impl Submissions {
         if count == 0 {
             return Vec::new();
         }
-        let left_ms = |time: Duration| {
-            let left = time.saturating_sub(RETURN_MAX.min(time / 10));
-            u64::try_from(left.as_millis()).unwrap_or(u64::MAX)
-        };
+        let attempt = patience.attempt;
+        let left = attempt.saturating_sub(RETURN_MAX.min(attempt / 10));
+        let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let queued = self.queue(Packet {
             target,
             commands,
-            within_ms: left_ms(patience.attempt),
-            queued_ms: left_ms(patience.queued),
+            within_ms: ms(left),
+            queued_ms: ms(patience.queued),
         });
         match queued {
             Ok(awaited) => awaited.answers(patience).await,

@@ -157,13 +157,13 @@ impl Waiting {
         })
     }
 
-    /// The upstream has the commands up to `id`, and will answer them.
+    /// The upstream will answer the commands up to `id` that were sent.
     pub(super) fn note_pending(&self, id: u64) {
         if let Some(Open { packets, heard }) = self.open().as_mut() {
             *heard = Some(Instant::now());
-            packets
-                .range_mut(..=id)
-                .for_each(|(_, it)| it.sent = *heard);
+            for (_, packet) in packets.range_mut(..=id) {
+                packet.sent = packet.sent.and(*heard);
+            }
         }
     }
 
@@ -270,6 +270,20 @@ mod tests {
         let (pending, not_arrived, ()) = tokio::join!(sent(1), sent(2), upstream);
         assert_eq!(pending, (vec![Err(silence())], 22));
         assert_eq!(not_arrived, (vec![Err(none_within(SENT_MAX))], 8));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn what_was_not_sent_is_not_pending() {
+        let waiting = Arc::new(Waiting::new());
+        let awaited = waiting.add(1, 1).expect("open");
+        let upstream = async {
+            for _ in 0..10 {
+                waiting.note_pending(u64::MAX);
+                sleep(Duration::from_secs(1)).await;
+            }
+        };
+        let (answers, ()) = tokio::join!(awaited.answers(PATIENCE), upstream);
+        assert_eq!(answers, [Err(unsent(UNSENT_MAX, UNSENT_MAX))]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -456,7 +456,7 @@ impl Queue {
 /// What may be otherwise when it is handed on again.
 enum ForNow {
     OutOfSequence,
-    /// Said before the deadline of one that was out of sequence after an attempt without an answer.
+    /// Where time is left, it was probably out of sequence, after an attempt that had no answer.
     Unknown,
     NoRoom,
 }
