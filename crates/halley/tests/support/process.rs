@@ -250,7 +250,15 @@ impl Scratch {
         static MADE: AtomicU32 = AtomicU32::new(0);
         let number = MADE.fetch_add(1, Ordering::Relaxed);
         let name = format!("halley-test-{}-{number}", std::process::id());
-        Self(std::env::temp_dir().join(name))
+        let scratch = Self(std::env::temp_dir().join(name));
+        // A killed process may have had the same id.
+        scratch.remove();
+        scratch
+    }
+
+    /// Some tests make it a file.
+    fn remove(&self) {
+        let _absent = std::fs::remove_dir_all(&self.0).or_else(|_| std::fs::remove_file(&self.0));
     }
 
     /// Where it is.
@@ -273,7 +281,7 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        let _never_made = std::fs::remove_dir_all(&self.0);
+        self.remove();
     }
 }
 
