@@ -37,6 +37,8 @@ pub(crate) struct Stubs {
     pub(crate) broker: Broker,
     /// The cluster itself.
     pub(crate) cluster: Cluster,
+    /// For any other service.
+    pub(crate) connection: Answers,
     /// What is known of its listener.
     pub(crate) listener: Listener,
 }
@@ -44,10 +46,11 @@ pub(crate) struct Stubs {
 impl Stubs {
     fn new(answers: Answers, listener: Listener) -> Self {
         let broker = BrokerClient::new(answers.clone());
-        let cluster = ClusterClient::new(answers);
+        let cluster = ClusterClient::new(answers.clone());
         Self {
             broker: broker.max_decoding_message_size(ANSWER_BYTES_MAX),
             cluster: cluster.max_decoding_message_size(ANSWER_BYTES_MAX),
+            connection: answers,
             listener,
         }
     }

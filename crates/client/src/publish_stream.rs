@@ -13,6 +13,7 @@ use crate::{ClientError, Publish, Published, retry::Shared};
 
 mod link;
 mod sender;
+mod silence;
 
 /// Publishes that have been handed over and wait for room in the window.
 const WAITING_MAX: usize = 64;

@@ -1,9 +1,13 @@
 //! One stream to one endpoint.
 
+use std::{sync::Arc, time::Duration};
+
+use halley_env::Clock;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Streaming;
 
+use super::silence::Silence;
 use crate::{
     ClientError,
     endpoints::{Route, Stubs},
@@ -18,6 +22,7 @@ pub(super) struct Link {
     /// Bounded by the window of whoever sends.
     up: mpsc::UnboundedSender<v1::PublishRequest>,
     down: Streaming<v1::PublishStreamResponse>,
+    silence: Silence,
     /// Told by the first request.
     producer: Option<String>,
     /// The node has ended the stream with a refusal. It does so once it has answered all that it took, and reads nothing
@@ -30,10 +35,12 @@ impl Link {
         route: Route,
         stubs: Stubs,
         producer: &str,
+        clock: Arc<dyn Clock>,
     ) -> Result<Self, ClientError> {
         let (up, requests) = mpsc::unbounded_channel();
         let Stubs {
             mut broker,
+            connection,
             listener,
             ..
         } = stubs;
@@ -49,6 +56,7 @@ impl Link {
             listener,
             up,
             down,
+            silence: Silence::new(connection, clock),
             producer: Some(producer.to_owned()),
             is_refused: false,
         })
@@ -67,9 +75,22 @@ impl Link {
         while let Ok(Some(_)) = down.message().await {}
     }
 
-    /// The next answer. Cancel-safe.
-    pub(super) async fn next(&mut self) -> Result<v1::PublishStreamResponse, ClientError> {
-        match self.down.message().await {
+    /// The next answer. Where one is owed, the node may be silent for `patience`. Cancel-safe.
+    pub(super) async fn next(
+        &mut self,
+        patience: Option<Duration>,
+    ) -> Result<v1::PublishStreamResponse, ClientError> {
+        let within = patience.unwrap_or_default();
+        let answer = tokio::select! {
+            biased;
+            answer = self.down.message() => answer,
+            () = self.silence.lasts(within), if patience.is_some() => {
+                let detail = format!("no sign of life within {} ms", within.as_millis());
+                return Err(ClientError::no_answer(detail));
+            }
+        };
+        self.silence.note_answer();
+        match answer {
             Ok(Some(answer)) => Ok(answer),
             Ok(None) => Err(ClientError::no_answer("the stream ended")),
             Err(status) => {

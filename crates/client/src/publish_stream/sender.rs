@@ -29,6 +29,8 @@ const IN_FLIGHT_MAX: usize = 1_024;
 const CROWDED_TRIES: u32 = 3;
 /// For how long at least: room comes with time.
 const CROWDED_TIME: Duration = Duration::from_secs(5);
+/// A node may be silent for a second more for so many bytes of the oldest publish: the line may be slow.
+const BYTES_A_SECOND_MIN: u64 = 16 * 1024;
 /// How long an idle link is kept waiting when nothing is due.
 const IDLE: Duration = Duration::from_secs(3600);
 
@@ -150,6 +152,10 @@ impl Sender {
             Some(oldest) => oldest.late_at(self.shared.config.deadline),
             None => clock.monotonic() + IDLE,
         };
+        let patience = self.unanswered.front().map(|oldest| {
+            let sending = oldest.request.data.len() as u64 / BYTES_A_SECOND_MIN;
+            self.shared.config.attempt + Duration::from_secs(sending)
+        });
         loop {
             // Later ones are late later, so an alarm serves many.
             if self.alarm.as_ref().is_none_or(|alarm| alarm.at > due) {
@@ -159,7 +165,7 @@ impl Sender {
             let orders = self.orders.as_mut().filter(|_| room);
             tokio::select! {
                 biased;
-                answer = next(self.link.as_mut()) => return Woken::Answer(answer),
+                answer = next(self.link.as_mut(), patience) => return Woken::Answer(answer),
                 order = receive(orders) => return Woken::Order(order),
                 at = rung(self.alarm.as_mut()) => {
                     self.alarm = None;
@@ -248,7 +254,8 @@ impl Sender {
         let clock = Arc::clone(&self.shared.env.clock);
         let (began, within) = (clock.monotonic(), self.shared.config.attempt);
         let producer = self.producer.clone();
-        let opened = self.meanwhile(within, Link::open(route, stubs, &producer));
+        let opening = Link::open(route, stubs, &producer, Arc::clone(&clock));
+        let opened = self.meanwhile(within, opening);
         let opened = opened.await.unwrap_or_else(|| {
             let waited = clock.monotonic().saturating_sub(began);
             let detail = format!("none within {} ms", waited.as_millis());
@@ -398,9 +405,12 @@ fn not_in_time() -> ClientError {
     }
 }
 
-async fn next(link: Option<&mut Link>) -> Result<v1::PublishStreamResponse, ClientError> {
+async fn next(
+    link: Option<&mut Link>,
+    patience: Option<Duration>,
+) -> Result<v1::PublishStreamResponse, ClientError> {
     match link {
-        Some(link) => link.next().await,
+        Some(link) => link.next(patience).await,
         None => std::future::pending().await,
     }
 }
