@@ -106,6 +106,8 @@ pub(crate) struct Group {
 struct Leadership {
     /// 0: nobody known.
     leader: AtomicU64,
+    /// Who has last sent an append since that changed; 0: nobody.
+    sender: AtomicU64,
     voters: Mutex<Arc<[NodeId]>>,
     changed: Notify,
     closing: AtomicBool,
@@ -113,17 +115,21 @@ struct Leadership {
     stands: AtomicBool,
     /// Since when this node leads.
     led_since: Mutex<Option<Duration>>,
+    /// When it last ceased to.
+    led_until: Mutex<Option<Duration>>,
 }
 
 impl Leadership {
     fn new() -> Self {
         Self {
             leader: AtomicU64::new(0),
+            sender: AtomicU64::new(0),
             voters: Mutex::new(Arc::default()),
             changed: Notify::new(),
             closing: AtomicBool::new(false),
             stands: AtomicBool::new(false),
             led_since: Mutex::new(None),
+            led_until: Mutex::new(None),
         }
     }
 
@@ -191,7 +197,7 @@ impl Group {
             id,
             more,
             Arc::clone(&lagging),
-            log.voting(),
+            log.clone(),
             Arc::clone(&env.clock),
             Arc::clone(&env.spawn),
         );
@@ -291,6 +297,12 @@ impl Group {
         NodeId::new(self.leadership.leader.load(Ordering::Acquire))
     }
 
+    /// The same, or whoever has sent an append since: Raft names a new leader only once this node has synced its vote.
+    pub(crate) fn likely_leader(&self) -> Option<NodeId> {
+        let sender = NodeId::new(self.leadership.sender.load(Ordering::Acquire));
+        sender.filter(|_| !self.leads()).or_else(|| self.leader())
+    }
+
     /// Who votes, as this node last heard: whom to ask, never who decides. In no order.
     pub(crate) fn known_voters(&self) -> Arc<[NodeId]> {
         let voters = self.leadership.voters.lock();
@@ -300,6 +312,16 @@ impl Group {
     /// For how long no leader has said anything to this node, if it does not lead itself.
     pub(crate) fn silence_of_leaders(&self) -> Duration {
         self.ticks.silence()
+    }
+
+    /// Whether this node has led or heard a leader lately, and so expects to hear of the next one as soon as there is one.
+    pub(crate) fn hears_of_leaders(&self) -> bool {
+        let led_until = self.leadership.led_until.lock();
+        let led_until = *led_until.expect("nobody panics holding it");
+        let lately = limits::LEADER_SILENT_MAX;
+        self.silence_of_leaders() < lately
+            || self.is_led_by(self.ground.me)
+            || led_until.is_some_and(|until| self.clock().monotonic() < until + lately)
     }
 
     /// Whether this node believes to lead; good for deciding whom to ask, never for answering.
@@ -465,8 +487,13 @@ async fn watch(raft: OwnRaft, name: String, leadership: Arc<Leadership>, ground:
             let follows = seen.state != ServerState::Candidate;
             seen.current_leader.filter(|_| follows).unwrap_or(0)
         };
+        let leads = leader == ground.me.get();
+        if !leads && leadership.leader.load(Ordering::Acquire) == ground.me.get() {
+            let until = leadership.led_until.lock();
+            *until.expect("nobody panics holding it") = Some(ground.env.clock.monotonic());
+        }
         if leadership.leader.swap(leader, Ordering::AcqRel) != leader {
-            let leads = leader == ground.me.get();
+            leadership.sender.store(0, Ordering::Release);
             let since = leads.then(|| ground.env.clock.monotonic());
             *leadership
                 .led_since

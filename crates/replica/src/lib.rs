@@ -27,6 +27,7 @@ mod room;
 mod shard;
 mod shard_machine;
 mod submit;
+mod turns;
 mod voters;
 
 pub use config::{Addresses, Bootstrap, DiskBounds, Keeping, ReplicaConfig, Timing};

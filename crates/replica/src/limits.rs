@@ -123,6 +123,8 @@ pub(crate) const TICK_EVERY: Duration = Duration::from_secs(1);
 /// Commands go on waiting at a leader that was heard within this, or has heard its majority; and how often that is looked at.
 pub(crate) const LEADER_SILENT_MAX: Duration = Duration::from_millis(1_500);
 pub(crate) const LEADER_LOOKED_AT_EVERY: Duration = Duration::from_millis(500);
+/// How long a packet waits for those before it to go to a new leader.
+pub(crate) const TURN_AWAITED_MAX: Duration = Duration::from_millis(100);
 /// Bytes of commands sent to another node and not yet answered.
 pub(crate) const SUBMITTED_BYTES_MAX: u64 = 2 * PROPOSALS_BYTES_MAX;
 /// How often a node looks whether the process of a leader has ended whose streams did, and how many times.

@@ -13,6 +13,7 @@ pub(crate) mod network;
 mod ordered_watch;
 mod replicating;
 mod runtime;
+mod search;
 mod told;
 mod unanswered;
 pub(crate) mod unwritten;

@@ -27,6 +27,7 @@ use crate::{
     packer::Packer,
     raft::Runtime,
     shard_machine::{ShardMachine, beginning},
+    turns::Turns,
 };
 
 /// The group of a shard; the cluster's own group is 0.
@@ -39,6 +40,7 @@ pub(crate) struct Shard {
     pub(crate) id: ShardId,
     pub(crate) group: Arc<Group>,
     pub(crate) packer: Arc<Packer>,
+    pub(crate) turns: Turns,
     pub(crate) source: Arc<Source>,
     gate: Arc<Gate>,
     packing: Mutex<Option<Task>>,
@@ -138,6 +140,7 @@ impl Shard {
             id,
             group,
             packer,
+            turns: Turns::default(),
             source,
             gate: Arc::default(),
             packing: Mutex::new(Some(packing)),

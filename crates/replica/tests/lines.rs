@@ -160,3 +160,59 @@ async fn a_follower_catches_up_where_one_append_takes_many_seconds() {
     };
     timeout(seconds(60), level).await.expect("it catches up");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_sends_no_entries_that_its_follower_has() {
+    let mut cluster = Cluster::three(126).await;
+    let leader = cluster.leader().await;
+    for _ in 0..1_000 {
+        cluster.publish(leader, 1_000).await;
+    }
+    sleep(seconds(1)).await;
+    let others = [(leader + 1) % 3, (leader + 2) % 3];
+    for other in others {
+        cluster.net.slow_down(&cluster.address(other), seconds(2));
+    }
+    let began = Instant::now();
+    cluster.cut_power(leader).await;
+    assert_eq!(cluster.publish(others[0], 1).await, 1_001);
+    assert!(began.elapsed() < seconds(2), "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_keeps_its_order_through_a_change_of_leader() {
+    for seed in cluster::seeds(127..131) {
+        let mut cluster = Cluster::three(seed).await;
+        let leader = cluster.leader().await;
+        cluster.net.slow_down(&cluster.address(leader), seconds(1));
+        let backlogs = [1, 2].map(|after: u8| {
+            let node = (leader + usize::from(after)) % 3;
+            tokio::spawn(forward(&cluster, node, numbered(after, 15)))
+        });
+        sleep(Duration::from_millis(100)).await;
+        cluster.cut_power(leader).await;
+        for backlog in backlogs {
+            let results = backlog.await.expect("no panic");
+            assert!(results.iter().all(is_stored), "{seed}: {results:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_cannot_sync_the_next_leaders_vote_forwards_to_it() {
+    let mut cluster = Cluster::new(5, 131);
+    cluster.shards = 1;
+    cluster.start_all().await;
+    for node in 0..5 {
+        cluster.served(node).await;
+    }
+    sleep(seconds(20)).await;
+    let leader = cluster.leader().await;
+    let stalled = (leader + 1) % 5;
+    cluster.places[stalled].hang.set(true);
+    cluster.cut_power(leader).await;
+    cluster.publish((leader + 2) % 5, 1).await;
+    let began = Instant::now();
+    assert_eq!(cluster.publish(stalled, 1).await, 2);
+    assert!(began.elapsed() < seconds(1), "{:?}", began.elapsed());
+}

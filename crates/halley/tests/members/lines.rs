@@ -3,7 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use halley_chaos::world::{Imposed, Node, Rule, World};
-use halley_client::{Client, ClusterStatus, Publish};
+use halley_client::{Client, ClientConfig, ClusterStatus, Publish};
+use halley_env::Env;
 
 use crate::{
     support::{PATIENCE, until},
@@ -123,4 +124,40 @@ async fn burst(node: &Node, name: &str) {
         assert_eq!(stored.offset, place / 8 + 1, "{name}");
         assert!(!stored.duplicate, "{name}: the client had to send it again");
     }
+}
+
+#[test]
+fn a_publish_stream_leaves_a_silent_node_and_stays_with_a_slow_one() {
+    let name = "lines::a_publish_stream_leaves_a_silent_node_and_stays_with_a_slow_one";
+    world::test(name, 0, &["--shards=1"], async |world: World| {
+        world::start(&world).await;
+        let (leader, follower) = leader_and_follower(&world).await;
+        let config = ClientConfig {
+            attempt: Duration::from_secs(2),
+            // HTTP/2's ping would fail later.
+            deadline: Duration::from_secs(11),
+            ..ClientConfig::default()
+        };
+        let endpoints = [follower, leader].map(|node| node.at().grpc.to_string());
+        let client = Client::with_config(endpoints, config, Env::system()).expect("endpoints");
+        let stream = client.publish_stream();
+        let publish = async || stream.send(Publish::json("/a", "1")).await?.await;
+        publish().await.expect("the first");
+
+        let delay_syncs = |ms| {
+            let mut nodes = world.replicas().iter();
+            nodes.try_for_each(|node| node.delay_syncs(ms))
+        };
+        delay_syncs(4_000).expect("slow disks");
+        let (slow, ()) = tokio::join!(publish(), async {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            delay_syncs(0).expect("quick disks");
+        });
+        assert!(!slow.expect("the second").duplicate, "it was sent again");
+
+        world::ready(&world).await;
+        publish().await.expect("the third");
+        follower.pause();
+        assert_eq!(publish().await.expect("at the other node").offset, 4);
+    });
 }

@@ -25,10 +25,12 @@ impl Group {
         up: Stream,
     ) -> BoxStream<'static, Bytes> {
         let (brim, ticks) = (Arc::clone(&self.ground.brim), self.ticks.clone());
+        let (leadership, from) = (Arc::clone(&self.leadership), head.from);
         let requests = up.scan((), move |(), message| {
             let room = !brim.load(Ordering::Acquire);
             let request = message.ok().filter(|_| room).and_then(|bytes| {
                 ticks.note_heard();
+                leadership.sender.store(from, Ordering::Release);
                 let form: AppendForm = message::decode("append", bytes).ok()?;
                 Some(AppendEntriesRequest::<Types>::from(form))
             });

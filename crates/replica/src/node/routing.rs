@@ -4,10 +4,7 @@
 
 use std::{
     ops::ControlFlow::{self, Break, Continue},
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::Arc,
     time::Duration,
 };
 
@@ -19,6 +16,7 @@ use halley_log::{
     route::{Action, Outcome, Route, Target},
 };
 use halley_shard::{Reply, Revision, ShardId};
+use tokio::sync::oneshot;
 
 use super::Node;
 use crate::{
@@ -30,6 +28,7 @@ use crate::{
     packet::Packet,
     question::{Ask, Say},
     shard::Shard,
+    turns::Turn,
 };
 
 /// What has ended an attempt.
@@ -107,7 +106,7 @@ impl Node {
         let began = clock.monotonic();
         let [mut ends, queued_until] = [deadline, queued].map(|time| began.saturating_add(time));
         let shard = self.formed_shard(id, deadline).await?;
-        let targets = self.targets(&shard);
+        let (packet, targets) = ((packet, shard.turns.take()), self.targets(&shard));
         let place = |node: NodeId| targets.iter().position(|it| *it == node).map(Target);
         let mut known = shard.group.leader();
         let first = |known: Option<NodeId>| {
@@ -136,7 +135,8 @@ impl Node {
                     let to = (targets[target.0], known);
                     let trying = self.try_once(&shard, to, &packet, (patience, queued_until));
                     let (outcome, end) = trying.await;
-                    let outcome = match judged(outcome, place, &tried) {
+                    let hinted = |node| place(node).filter(|_| self.is_worth_trying(&shard, node));
+                    let outcome = match judged(outcome, hinted, &tried) {
                         Break(replies) => {
                             return Ok(replies.into_iter().map(|it| route.result_of(it)).collect());
                         }
@@ -169,8 +169,11 @@ impl Node {
         if self.reach.is_alone(shard.group.id()) {
             return false;
         }
-        // A machine that is gone would hold it for a whole attempt.
-        shard.group.leader() == Some(to) || self.answering_nodes().contains(&to)
+        // Trying others during an election fills the lines, and brings packets to the winner in any order. A machine that is gone
+        // would hold it for a whole attempt.
+        let group = &shard.group;
+        let may_lead = || group.likely_leader() == Some(to) || !group.hears_of_leaders();
+        group.leader() == Some(to) || (may_lead() && self.answering_nodes().contains(&to))
     }
 
     /// Waits `until` then, or for another leader than the `known` one; who is known then.
@@ -202,18 +205,34 @@ impl Node {
         &self,
         shard: &Arc<Shard>,
         (to, known): (NodeId, Option<NodeId>),
-        packet: &Packet,
-        (patience, ends): (Duration, Duration),
+        (packet, turn): &(Packet, Turn<'_>),
+        (mut patience, ends): (Duration, Duration),
     ) -> (Option<packer::Outcome>, End) {
-        let pushed = AtomicU64::new(0);
+        let is_likely = || shard.group.likely_leader() == Some(to);
+        if is_likely() {
+            let longest = limits::TURN_AWAITED_MAX.min(patience);
+            let waited = turn.wait(to, self.env.clock.as_ref(), longest).await;
+            patience = patience.saturating_sub(waited);
+            if patience.is_zero() || !is_likely() {
+                return (None, End::Time);
+            }
+        }
+        // Whoever publishes here may read here, once he is answered: his event must have come by then.
+        let _expected = shard.source.expect_readers();
+        let sent = self.send(shard, to, packet.clone());
+        turn.note_sent(to);
+        let (pushed, outcome) = match sent {
+            Ok(sent) => sent,
+            Err(outcome) => return (outcome, End::Outcome),
+        };
+        let unknown = packer::Outcome::Unanswered(Unanswered::Unknown);
         let end = tokio::select! {
             biased;
-            outcome = self.attempt(shard, to, packet.clone(), &pushed) => return (outcome, End::Outcome),
+            outcome = outcome => return (Some(outcome.unwrap_or(unknown)), End::Outcome),
             leader = newer(shard, known, to) => End::Leader(leader),
             () = self.attempt_over(shard, to, patience, ends) => End::Time,
         };
-        let unknown = packer::Outcome::Unanswered(Unanswered::Unknown);
-        let withdrawn = shard.packer.withdraw(pushed.load(Relaxed));
+        let withdrawn = pushed.is_some_and(|number| shard.packer.withdraw(number));
         ((!withdrawn).then_some(unknown), end)
     }
 
@@ -232,37 +251,27 @@ impl Node {
         }
     }
 
-    /// One attempt at one node; `None` when nothing was sent. `pushed` is the packet's number if it waits here.
-    async fn attempt(
+    /// Sends a packet `to` one node: its number if it waits here, and its outcome to come.
+    ///
+    /// # Errors
+    /// Why it was not taken; `None` when nothing can be sent there.
+    fn send(
         &self,
-        shard: &Arc<Shard>,
+        shard: &Shard,
         to: NodeId,
         packet: Packet,
-        pushed: &AtomicU64,
-    ) -> Option<packer::Outcome> {
-        // Whoever publishes here may read here, once he is answered: his event must have come by then.
-        let _expected = shard.source.expect_readers();
-        let outcome = if to == self.me() {
-            if !shard.group.leads() {
-                let leader = shard.group.leader();
-                return Some(packer::Outcome::Unanswered(Unanswered::Elsewhere(leader)));
-            }
-            match shard.packer.push(packet) {
-                Ok((number, outcome)) => {
-                    pushed.store(number, Relaxed);
-                    outcome
-                }
-                Err(error) => return Some(packer::Outcome::Failed(error)),
-            }
+    ) -> Result<(Option<u64>, oneshot::Receiver<packer::Outcome>), Option<packer::Outcome>> {
+        let sent = if to != self.me() {
+            let sent = self.submitter.send(to, shard.group.id().0, packet);
+            sent.map(|outcome| (None, outcome))
+        } else if shard.group.leads() {
+            let pushed = shard.packer.push(packet).map_err(Some);
+            pushed.map(|(number, outcome)| (Some(number), outcome))
         } else {
-            match self.submitter.send(to, shard.group.id().0, packet) {
-                Ok(outcome) => outcome,
-                Err(None) => return None,
-                Err(Some(error)) => return Some(packer::Outcome::Failed(error)),
-            }
+            let elsewhere = Unanswered::Elsewhere(shard.group.leader());
+            return Err(Some(packer::Outcome::Unanswered(elsewhere)));
         };
-        let unknown = packer::Outcome::Unanswered(Unanswered::Unknown);
-        Some(outcome.await.unwrap_or(unknown))
+        sent.map_err(|error| error.map(packer::Outcome::Failed))
     }
 
     /// The leader's committed revision, asked for now.

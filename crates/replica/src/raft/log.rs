@@ -68,13 +68,23 @@ impl GroupLog {
         Arc::clone(&self.voting)
     }
 
+    /// The index that the next entry gets.
+    pub(super) fn end(&self) -> u64 {
+        self.wal.state(self.group).next
+    }
+
+    /// Place of the entry at `index`, if it is kept.
+    pub(super) fn place(&self, index: u64) -> io::Result<Option<LogId>> {
+        let entry = self.read(index..index + 1, 1)?.pop();
+        Ok(entry.map(|entry| entry.log_id))
+    }
+
     /// Place of the newest entry, kept or purged.
     pub(crate) fn last(&self) -> io::Result<Option<LogId>> {
         let state = self.wal.state(self.group);
         if state.next > state.first {
-            let newest = self.read(state.next - 1..state.next, 1)?.pop();
-            let newest = newest.ok_or(io::ErrorKind::UnexpectedEof)?;
-            return Ok(Some(newest.log_id));
+            let newest = self.place(state.next - 1)?;
+            return Ok(Some(newest.ok_or(io::ErrorKind::UnexpectedEof)?));
         }
         purged(state.purged)
     }
@@ -111,8 +121,7 @@ impl GroupLog {
         if snapshot.index < state.first || cfg!(halley_bug = "received_snapshot_counts") {
             return Ok(());
         }
-        let own = self.read(snapshot.index..snapshot.index + 1, 1)?.pop();
-        if own.is_some_and(|own| own.log_id == snapshot) {
+        if self.place(snapshot.index)? == Some(snapshot) {
             return Ok(());
         }
         let (group, next) = (self.group.0, state.next);
@@ -297,4 +306,4 @@ impl RaftLogStorage<Types> for GroupLog {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

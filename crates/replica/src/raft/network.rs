@@ -33,9 +33,11 @@ use super::{
     LeaderId, Types, Vote,
     heartbeat::Heartbeats,
     lagging::Lagging,
+    log::GroupLog,
     machine::away,
     message::{self, AppendForm, AppendedForm, VoteForm},
     replicating::{Readers, together},
+    search::{Next, Search},
     unanswered::Unanswered,
     voting::Voting,
 };
@@ -58,7 +60,7 @@ pub(crate) struct Links {
     /// Whether an entry is about to be proposed.
     more: Arc<AtomicBool>,
     lagging: Arc<Lagging>,
-    voting: Arc<Voting>,
+    log: GroupLog,
     clock: Arc<dyn Clock>,
     spawn: Arc<dyn Spawn>,
     /// By follower.
@@ -71,7 +73,7 @@ impl Links {
         group: GroupId,
         more: Arc<AtomicBool>,
         lagging: Arc<Lagging>,
-        voting: Arc<Voting>,
+        log: GroupLog,
         clock: Arc<dyn Clock>,
         spawn: Arc<dyn Spawn>,
     ) -> Self {
@@ -80,7 +82,7 @@ impl Links {
             group,
             more,
             lagging,
-            voting,
+            log,
             clock,
             spawn,
             readers: BTreeMap::new(),
@@ -98,7 +100,8 @@ impl RaftNetworkFactory<Types> for Links {
             target: NodeId::new(target).expect("Raft is given ids of nodes only"),
             more: Arc::clone(&self.more),
             lagging: Arc::clone(&self.lagging),
-            voting: Arc::clone(&self.voting),
+            voting: self.log.voting(),
+            search: Search::new(self.log.clone()),
             clock: Arc::clone(&self.clock),
             spawn: Arc::clone(&self.spawn),
             readers: Arc::clone(self.readers.entry(target).or_default()),
@@ -116,6 +119,7 @@ pub(crate) struct Link {
     more: Arc<AtomicBool>,
     lagging: Arc<Lagging>,
     voting: Arc<Voting>,
+    search: Search,
     clock: Arc<dyn Clock>,
     spawn: Arc<dyn Spawn>,
     /// Whether anybody reads there; heartbeats have a way of their own, and tell it too.
@@ -203,10 +207,7 @@ impl Link {
                     Some(Err(PeerError::NoAnswer("an append was left unanswered".into())))
                 }
             };
-            let answer = next?.and_then(|bytes| {
-                message::decode::<AppendedForm>("answer to an append", bytes)
-                    .map_err(|error| PeerError::NoAnswer(error.to_string()))
-            });
+            let answer = next?.and_then(appended);
             return Some(match answer {
                 Ok(form) => {
                     note(form);
@@ -247,6 +248,52 @@ impl Link {
         answer.inspect_err(|_| *self.kept() = None)
     }
 
+    /// The answer to a `request` that is all of its stream, unless its entries have to be sent. Raft sends each heartbeat so, and
+    /// each step of its [search](super::search).
+    async fn without_entries(
+        &mut self,
+        request: &mut AppendEntriesRequest<Types>,
+    ) -> Option<Appended> {
+        if request.entries.is_empty() {
+            let answer = self.beat(request).await.inspect(|form| self.note(form));
+            return Some(answer.map(Into::into).map_err(|error| rpc_error(&error)));
+        }
+        let answer = match self.search.next(request).await {
+            Next::Tell(place) => Some(Ok(Ok(Some(place)))),
+            Next::Ask(questions) => match self.ask_about(&questions).await {
+                Ok(answers) => self.search.answer(request, answers).map(Ok),
+                Err(error) => Some(Err(rpc_error(&error))),
+            },
+            Next::Send => return None,
+        };
+        told(answer, &self.lagging, false)
+    }
+
+    /// The answers to appends without entries, up to the first refusal.
+    async fn ask_about(
+        &self,
+        questions: &[AppendEntriesRequest<Types>],
+    ) -> Result<Vec<StreamAppendResult<Types>>, PeerError> {
+        let mut up = vec![message::encode(&self.head())];
+        up.extend(
+            questions
+                .iter()
+                .map(|it| message::encode(&AppendForm::from(it))),
+        );
+        let down = self.open(Lane::Append, stream::iter(up).boxed()).await?;
+        let late = self.clock.sleep(limits::APPEND_ANSWER_MAX);
+        let mut down = down.take(questions.len()).take_until(late);
+        let mut answers = Vec::new();
+        while answers.last().is_none_or(Result::is_ok)
+            && let Some(answer) = down.next().await
+        {
+            let form = appended(answer?)?;
+            self.note(&form);
+            answers.push(form.into());
+        }
+        Ok(answers)
+    }
+
     async fn send_snapshot(
         &self,
         vote: Vote,
@@ -281,6 +328,11 @@ impl Link {
             .map_err(|error| PeerError::NoAnswer(error.to_string()))?;
         Ok(vote.into())
     }
+}
+
+fn appended(answer: Bytes) -> Result<AppendedForm, PeerError> {
+    message::decode("answer to an append", answer)
+        .map_err(|error| PeerError::NoAnswer(error.to_string()))
 }
 
 /// What Raft is told of the answer to an append; nothing at the end of a stream that was `exhausted`.
@@ -367,21 +419,18 @@ impl RaftNetworkV2<Types> for Link {
             let unanswered = Arc::new(Unanswered::default());
             let (sent, now) = (Arc::clone(&unanswered), Arc::clone(&self.clock));
             // Raft waits in here before it asks a peer again that was out of reach: nothing is opened before.
-            let Some(request) = input.next().await else {
+            let Some(mut request) = input.next().await else {
                 let nothing: BoxStream<'s, Appended> = Box::pin(stream::empty());
                 return Ok(nothing);
             };
             let second = input.next().now_or_never();
-            if request.entries.is_empty() && matches!(second, Some(None)) {
-                // Raft sends each heartbeat as a stream of its own.
-                let answer = self
-                    .beat(&request)
-                    .await
-                    .map_err(|error| rpc_error(&error))?;
-                self.note(&answer);
-                let answers: BoxStream<'s, Appended> = Box::pin(stream::iter([Ok(answer.into())]));
+            if matches!(second, Some(None))
+                && let Some(answer) = self.without_entries(&mut request).await
+            {
+                let answers: BoxStream<'s, Appended> = Box::pin(stream::iter([Ok(answer?)]));
                 return Ok(answers);
             }
+            self.search.forget();
             let input = stream::iter([request])
                 .chain(stream::iter(second.flatten()))
                 .chain(input);
