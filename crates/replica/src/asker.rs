@@ -3,7 +3,6 @@
 //! Invariant: an answer is taken only from the node that was meant, in the cluster that was meant.
 
 use std::{
-    collections::BTreeMap,
     fmt,
     sync::{
         Arc, Mutex,
@@ -18,6 +17,7 @@ use crate::{
     identity::NodeId,
     meta::Process,
     question::{Ask, Question, Said, Say},
+    recent::Recent,
 };
 
 /// The way to the other replicas of this node's cluster. Cheap to clone.
@@ -29,7 +29,7 @@ pub(crate) struct Asker {
     memory: Arc<Mutex<Memory>>,
     /// 0 before it is known.
     cluster: Arc<AtomicU64>,
-    addresses: Arc<Mutex<BTreeMap<NodeId, String>>>,
+    addresses: Arc<Mutex<Recent<NodeId, String>>>,
 }
 
 impl fmt::Debug for Asker {
@@ -92,7 +92,7 @@ impl Asker {
         }
     }
 
-    fn book(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, String>> {
+    fn book(&self) -> std::sync::MutexGuard<'_, Recent<NodeId, String>> {
         self.addresses
             .lock()
             .expect("nobody panics while holding the addresses")

@@ -6,6 +6,7 @@
 mod growth;
 mod holding;
 mod lanes;
+mod leadership;
 mod replacing;
 mod upkeep;
 
@@ -14,7 +15,7 @@ use std::{
     fmt,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
@@ -29,7 +30,7 @@ use openraft::{
     errors::{ClientWriteError, RaftError},
     raft::{AppendEntriesRequest, ClientWriteResult, StreamAppendResult, TransferLeaderRequest},
 };
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::oneshot;
 
 use crate::{
     Fatal, Timing,
@@ -48,6 +49,7 @@ use crate::{
     },
 };
 
+use leadership::{Heard, Leadership};
 pub(crate) use upkeep::Standing;
 
 type OwnRaft = Raft<Types, GroupState>;
@@ -93,53 +95,15 @@ pub(crate) struct Group {
     raft: OwnRaft,
     ground: Ground,
     leadership: Arc<Leadership>,
+    /// This node may stand for election.
+    stands: AtomicBool,
+    closing: Arc<AtomicBool>,
     ticks: Ticks,
     growth: Mutex<growth::Growth>,
     lagging: Arc<Lagging>,
     unwritten: Arc<Unwritten>,
     watcher: Mutex<Option<Task>>,
     pub(crate) machine: Arc<dyn Machine>,
-}
-
-/// Who leads, as this node last heard.
-#[derive(Debug)]
-struct Leadership {
-    /// 0: nobody known.
-    leader: AtomicU64,
-    /// Who has last sent an append since that changed; 0: nobody.
-    sender: AtomicU64,
-    voters: Mutex<Arc<[NodeId]>>,
-    changed: Notify,
-    closing: AtomicBool,
-    /// This node may stand for election.
-    stands: AtomicBool,
-    /// Since when this node leads.
-    led_since: Mutex<Option<Duration>>,
-    /// When it last ceased to.
-    led_until: Mutex<Option<Duration>>,
-}
-
-impl Leadership {
-    fn new() -> Self {
-        Self {
-            leader: AtomicU64::new(0),
-            sender: AtomicU64::new(0),
-            voters: Mutex::new(Arc::default()),
-            changed: Notify::new(),
-            closing: AtomicBool::new(false),
-            stands: AtomicBool::new(false),
-            led_since: Mutex::new(None),
-            led_until: Mutex::new(None),
-        }
-    }
-
-    /// How long this node has led; nothing where it does not.
-    fn led_for(&self, clock: &dyn Clock) -> Duration {
-        let since = *self.led_since.lock().expect("nobody panics holding it");
-        since.map_or(Duration::ZERO, |since| {
-            clock.monotonic().saturating_sub(since)
-        })
-    }
 }
 
 impl fmt::Debug for Group {
@@ -222,11 +186,13 @@ impl Group {
         let raft: OwnRaft = Box::pin(Runtime::within(env.rng.next_u64(), starting))
             .await
             .map_err(|error| format!("{name}: {error}"))?;
-        let leadership = Arc::new(Leadership::new());
+        let leadership = Arc::new(Leadership::new(ground.me));
+        let closing = Arc::default();
         let watching = watch(
             raft.clone(),
             name.clone(),
             Arc::clone(&leadership),
+            Arc::clone(&closing),
             ground.clone(),
         );
         let watcher = env.spawn.spawn("raft-watcher", Box::pin(watching));
@@ -236,6 +202,8 @@ impl Group {
             raft,
             ground,
             leadership,
+            stands: AtomicBool::new(false),
+            closing,
             ticks,
             growth: Mutex::default(),
             lagging,
@@ -260,13 +228,13 @@ impl Group {
 
     /// Lets it stand for election, and its votes count.
     pub(crate) fn may_elect(&self) {
-        self.leadership.stands.store(true, Ordering::Release);
+        self.stands.store(true, Ordering::Release);
         self.raft.runtime_config().elect(true);
     }
 
     /// Keeps it from standing for election.
     pub(crate) fn may_not_elect(&self) {
-        self.leadership.stands.store(false, Ordering::Release);
+        self.stands.store(false, Ordering::Release);
         self.raft.runtime_config().elect(false);
     }
 
@@ -294,19 +262,17 @@ impl Group {
 
     /// Who leads, as this node last heard.
     pub(crate) fn leader(&self) -> Option<NodeId> {
-        NodeId::new(self.leadership.leader.load(Ordering::Acquire))
+        self.leadership.heard().leader
     }
 
-    /// The same, or whoever has sent an append since: Raft names a new leader only once this node has synced its vote.
+    /// The same, or a later leader whose append has come and whose vote this node has yet to sync.
     pub(crate) fn likely_leader(&self) -> Option<NodeId> {
-        let sender = NodeId::new(self.leadership.sender.load(Ordering::Acquire));
-        sender.filter(|_| !self.leads()).or_else(|| self.leader())
+        self.leadership.heard().likely_leader()
     }
 
     /// Who votes, as this node last heard: whom to ask, never who decides. In no order.
     pub(crate) fn known_voters(&self) -> Arc<[NodeId]> {
-        let voters = self.leadership.voters.lock();
-        Arc::clone(&voters.expect("nobody panics holding them"))
+        Arc::clone(&self.leadership.heard().voters)
     }
 
     /// For how long no leader has said anything to this node, if it does not lead itself.
@@ -316,8 +282,7 @@ impl Group {
 
     /// Whether this node has led or heard a leader lately, and so expects to hear of the next one as soon as there is one.
     pub(crate) fn hears_of_leaders(&self) -> bool {
-        let led_until = self.leadership.led_until.lock();
-        let led_until = *led_until.expect("nobody panics holding it");
+        let led_until = self.leadership.heard().led_until;
         let lately = limits::LEADER_SILENT_MAX;
         self.silence_of_leaders() < lately
             || self.is_led_by(self.ground.me)
@@ -331,15 +296,12 @@ impl Group {
 
     /// Completes when another leader than `known` is heard of, nobody included. Cancel-safe.
     pub(crate) async fn leader_changed(&self, known: Option<NodeId>) -> Option<NodeId> {
-        loop {
-            let mut changed = std::pin::pin!(self.leadership.changed.notified());
-            changed.as_mut().enable();
-            let now = self.leader();
-            if now != known {
-                return now;
-            }
-            changed.await;
-        }
+        self.leadership.changed(known, |heard| heard.leader).await
+    }
+
+    /// The same of the likely leader.
+    pub(crate) async fn likely_leader_changed(&self, known: Option<NodeId>) -> Option<NodeId> {
+        self.leadership.changed(known, Heard::likely_leader).await
     }
 
     /// Proposes an entry; in order of the calls' first polls. `answer` is called where the entry is applied, so it must not
@@ -435,7 +397,8 @@ impl Group {
         }
     }
 
-    /// Asks Raft to hand the leadership to `to`; nothing happens where this node does not lead.
+    /// Asks Raft to hand the leadership to `to`, or again to the successor that it waits for; nothing happens where
+    /// this node does not lead.
     ///
     /// # Errors
     /// What Raft says; or `to` lacks much or takes no entries: until it had all, nobody would take a proposal.
@@ -447,6 +410,8 @@ impl Group {
         if self.deaf().contains(&to) {
             return Err(format!("{to} takes no entries"));
         }
+        let now = self.clock().monotonic();
+        let to = self.leadership.choose_successor(to, now);
         let raft = self.raft.clone();
         self.within(async move { raft.trigger().transfer_leader(to.get()).await })
             .await
@@ -455,7 +420,7 @@ impl Group {
 
     /// Ends the group.
     pub(crate) async fn close(&self) {
-        self.leadership.closing.store(true, Ordering::Release);
+        self.closing.store(true, Ordering::Release);
         let _ended = self.within(self.raft.shutdown()).await;
         let watcher = self
             .watcher
@@ -469,45 +434,34 @@ impl Group {
 }
 
 /// Tells who leads as it changes, and the end of the core.
-async fn watch(raft: OwnRaft, name: String, leadership: Arc<Leadership>, ground: Ground) {
+async fn watch(
+    raft: OwnRaft,
+    name: String,
+    leadership: Arc<Leadership>,
+    closing: Arc<AtomicBool>,
+    ground: Ground,
+) {
     let mut metrics = raft.server_metrics();
+    let clock = &ground.env.clock;
     loop {
-        let leader = {
+        let (vote, leader) = {
             let seen = metrics.borrow_and_update();
             let membership = seen.membership_config.membership();
             // A leader of nobody else has no heartbeat to send and none to miss.
             let is_only = membership.nodes().all(|(id, _)| *id == ground.me.get());
             let is_alone = seen.state == ServerState::Leader && is_only;
             raft.runtime_config().tick(!is_alone);
-            let voters = membership.voter_ids();
-            *leadership
-                .voters
-                .lock()
-                .expect("nobody panics holding them") = voters.filter_map(NodeId::new).collect();
+            leadership.heard().voters = membership.voter_ids().filter_map(NodeId::new).collect();
             let follows = seen.state != ServerState::Candidate;
-            seen.current_leader.filter(|_| follows).unwrap_or(0)
+            (seen.vote, seen.current_leader.filter(|_| follows))
         };
-        let leads = leader == ground.me.get();
-        if !leads && leadership.leader.load(Ordering::Acquire) == ground.me.get() {
-            let until = leadership.led_until.lock();
-            *until.expect("nobody panics holding it") = Some(ground.env.clock.monotonic());
-        }
-        if leadership.leader.swap(leader, Ordering::AcqRel) != leader {
-            leadership.sender.store(0, Ordering::Release);
-            let since = leads.then(|| ground.env.clock.monotonic());
-            *leadership
-                .led_since
-                .lock()
-                .expect("nobody panics holding it") = since;
-            leadership.changed.notify_waiters();
-        }
+        leadership.note_vote(vote, leader.and_then(NodeId::new), clock.monotonic());
         if metrics.changed().await.is_err() {
+            leadership.note_vote(vote, None, clock.monotonic());
             break;
         }
     }
-    leadership.leader.store(0, Ordering::Release);
-    leadership.changed.notify_waiters();
-    if !leadership.closing.load(Ordering::Acquire) {
+    if !closing.load(Ordering::Acquire) {
         (ground.fatal)(format!("the Raft core of {name} has ended"));
     }
 }

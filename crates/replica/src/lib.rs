@@ -21,6 +21,7 @@ mod packet;
 mod peers;
 mod question;
 mod raft;
+mod recent;
 mod rejoin;
 mod replica;
 mod room;

@@ -31,6 +31,8 @@ pub(crate) const UNWRITTEN_BYTES_MAX: u64 = 16 * 1024 * 1024;
 pub(crate) const UNWRITTEN_OVERHEAD_BYTES: u64 = 256;
 /// How much longer than Raft a leader waits for the majority's answer before it refuses entries.
 pub(crate) const MAJORITY_AWAITED_MAX: Duration = Duration::from_secs(1);
+/// How long a leader that hands over waits for its successor before it refuses entries.
+pub(crate) const SUCCESSOR_AWAITED_MAX: Duration = Duration::from_secs(2);
 /// Bytes of one message of a snapshot on its way.
 pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 512 * 1024;
 /// Bytes of entries kept behind a snapshot for followers that lag.
@@ -123,7 +125,7 @@ pub(crate) const TICK_EVERY: Duration = Duration::from_secs(1);
 /// Commands go on waiting at a leader that was heard within this, or has heard its majority; and how often that is looked at.
 pub(crate) const LEADER_SILENT_MAX: Duration = Duration::from_millis(1_500);
 pub(crate) const LEADER_LOOKED_AT_EVERY: Duration = Duration::from_millis(500);
-/// How long a packet waits for those before it to go to a new leader.
+/// How long a packet waits for those before it to go to the leader.
 pub(crate) const TURN_AWAITED_MAX: Duration = Duration::from_millis(100);
 /// Bytes of commands sent to another node and not yet answered.
 pub(crate) const SUBMITTED_BYTES_MAX: u64 = 2 * PROPOSALS_BYTES_MAX;
@@ -147,6 +149,8 @@ pub(crate) const GREET_MAX: Duration = Duration::from_secs(1);
 pub(crate) const GATE_TRY: Duration = Duration::from_secs(5);
 /// How often a node that comes again and again although it is refused is named in the log.
 pub(crate) const REFUSAL_TOLD_EVERY: Duration = Duration::from_secs(10);
+/// Nodes whose address is remembered, and addresses at which somebody has answered.
+pub(crate) const NODES_REMEMBERED_MAX: usize = 256;
 /// Nodes whose refusal is remembered at once.
 pub(crate) const REFUSED_MAX: usize = 64;
 /// Hints at a leader that are followed one after the other before a pause.

@@ -22,6 +22,7 @@ mod reach;
 mod retiring;
 mod routing;
 mod space;
+mod spreading;
 mod time;
 mod too_slow;
 mod watch;
@@ -54,6 +55,7 @@ use crate::{
     meta::Process,
     meta_machine::MetaPart,
     raft::Runtime,
+    recent::Recent,
     room::{DataRoom, Scarce},
     shard::Shard,
     submit::Submitter,
@@ -106,7 +108,7 @@ pub(crate) struct Node {
     retiring: retiring::Retiring,
     closing: AtomicBool,
     /// Who answered lately at which of the addresses that this node was told, and when.
-    whereabouts: Mutex<BTreeMap<String, (NodeId, Duration)>>,
+    whereabouts: Mutex<Recent<String, (NodeId, Duration)>>,
     /// At which of them nobody answers, and why.
     unreached: Mutex<BTreeMap<String, Vec<String>>>,
     /// Whose streams were refused lately, and when that was said.

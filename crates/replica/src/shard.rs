@@ -7,7 +7,7 @@ use std::{
     fmt,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -41,6 +41,8 @@ pub(crate) struct Shard {
     pub(crate) group: Arc<Group>,
     pub(crate) packer: Arc<Packer>,
     pub(crate) turns: Turns,
+    /// The last term in which one of its entries found this node's disk full.
+    pub(crate) full_in_term: AtomicU64,
     pub(crate) source: Arc<Source>,
     gate: Arc<Gate>,
     packing: Mutex<Option<Task>>,
@@ -141,6 +143,7 @@ impl Shard {
             group,
             packer,
             turns: Turns::default(),
+            full_in_term: AtomicU64::new(0),
             source,
             gate: Arc::default(),
             packing: Mutex::new(Some(packing)),

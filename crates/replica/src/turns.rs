@@ -1,7 +1,7 @@
-//! The order in which a shard's unanswered packets go from this node to a new leader: that in which they came. A stream's publish
-//! that overtakes another is replicated, refused and sent again, and so is all behind it.
+//! The order in which a shard's unanswered packets go from this node to a new leader, or to the same one again: that in which
+//! they came. A stream's publish that overtakes another is replicated, refused and sent again, and so is all behind it.
 //!
-//! Invariant: nobody waits here but after a change of leader, nor for longer than it says. Only speed depends on this order.
+//! Invariant: nobody waits here unless a packet has to be sent again, nor for longer than it says. Only speed depends on this order.
 
 use std::{
     collections::BTreeMap,
@@ -103,9 +103,14 @@ impl Turn<'_> {
     pub(crate) fn note_sent(&self, to: NodeId) {
         let mut state = self.turns.state();
         state.sent_to.insert(self.number, Some(to));
-        if state.leader == Some(to) {
-            state.pass(self.number);
-        }
+        state.pass(self.number);
+    }
+
+    /// The packet was not taken where it went, or its connection broke: it goes again before those behind it.
+    pub(crate) fn note_returned(&self) {
+        let mut state = self.turns.state();
+        state.sent_to.insert(self.number, None);
+        state.due.insert(self.number, None);
     }
 }
 

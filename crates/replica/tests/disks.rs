@@ -312,3 +312,24 @@ async fn an_old_copy_sends_its_readers_away_and_ends_when_it_is_replaced() {
     let replaced = tokio::time::timeout(Duration::from_secs(180), replacing).await;
     replaced.expect("it hears of its replacement");
 }
+
+#[tokio::test(start_paused = true)]
+async fn no_publish_is_refused_for_one_full_disk_that_leads_or_is_elected() {
+    for seed in cluster::seeds(140..146) {
+        let cluster = three(seed).await;
+        let full = cluster.leader().await;
+        let publish_for_a_while = async || {
+            let publishes = (0..1_500).map(async |ms| {
+                tokio::time::sleep(Duration::from_millis(ms)).await;
+                cluster.publish(full, 1).await
+            });
+            futures_util::future::join_all(publishes).await;
+        };
+        fill(&cluster.places[full].disk, 3 * 1024 * 1024);
+        publish_for_a_while().await;
+        let next = cluster.leader().await;
+        assert_ne!(next, full);
+        cluster.net.silence(&cluster.address(next));
+        publish_for_a_while().await;
+    }
+}

@@ -44,3 +44,55 @@ async fn a_leader_whose_connections_broke_stays() {
     assert_eq!(cluster.term().await, term);
     cluster.assert_nobody_ended();
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_only_shard_stays_with_a_successor_that_has_won_meta_too() {
+    for seed in cluster::seeds(96..99) {
+        let mut cluster = Cluster::three(seed).await;
+        // Where the two others go in turn, the first one leads all.
+        for other in [1, 2] {
+            cluster
+                .replica(other)
+                .hand_over(Duration::from_secs(3))
+                .await;
+        }
+        cluster.publish(0, 10).await;
+        for other in [1, 2] {
+            cluster.stop(other).await;
+        }
+        let before = cluster.leaders(0).await;
+        assert!(
+            before
+                .iter()
+                .all(|(name, _)| *name == cluster.places[0].name)
+        );
+        for other in [1, 2] {
+            cluster.start(other).await;
+        }
+        tokio::time::sleep(Duration::from_secs(30)).await;
+        let after = cluster.leaders(0).await;
+        assert_eq!(after[1], before[1], "{seed}");
+        assert_ne!(after[0].0, before[0].0, "{seed}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_of_three_replicas_comes_to_lead_one_of_three_shards() {
+    for seed in cluster::seeds(100..104) {
+        let mut cluster = Cluster::new(3, seed);
+        cluster.shards = 3;
+        cluster.start_all().await;
+        cluster.served(0).await;
+        cluster.replica(1).hand_over(Duration::from_secs(3)).await;
+        cluster.stop(1).await;
+        cluster.start(1).await;
+        tokio::time::sleep(Duration::from_secs(30)).await;
+        let leaders = cluster.leaders(0).await;
+        for place in &cluster.places {
+            let leads = leaders[1..].iter().any(|(name, _)| *name == place.name);
+            assert!(leads, "{seed}: {leaders:?}");
+        }
+        tokio::time::sleep(Duration::from_secs(15)).await;
+        assert_eq!(cluster.leaders(0).await, leaders, "{seed}");
+    }
+}

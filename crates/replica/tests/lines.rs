@@ -210,9 +210,39 @@ async fn a_replica_that_cannot_sync_the_next_leaders_vote_forwards_to_it() {
     let leader = cluster.leader().await;
     let stalled = (leader + 1) % 5;
     cluster.places[stalled].hang.set(true);
-    cluster.cut_power(leader).await;
-    cluster.publish((leader + 2) % 5, 1).await;
+    cluster.net.silence(&cluster.address(leader));
     let began = Instant::now();
-    assert_eq!(cluster.publish(stalled, 1).await, 2);
+    assert_eq!(cluster.publish(stalled, 1).await, 1, "it has waited");
+    assert_eq!(cluster.publish(stalled, 1).await, 2, "it came later");
     assert!(began.elapsed() < seconds(1), "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_keeps_its_order_where_its_connection_breaks() {
+    let cluster = Cluster::three(132).await;
+    let leader = cluster.leader().await;
+    let [to, from] = [leader, (leader + 1) % 3].map(|node| cluster.address(node));
+    cluster.net.slow_down(&to, seconds(1));
+    let backlog = tokio::spawn(forward(&cluster, (leader + 1) % 3, numbered(1, 15)));
+    sleep(Duration::from_millis(100)).await;
+    cluster.net.refuse(&from, &to);
+    sleep(Duration::from_millis(1)).await;
+    cluster.net.heal();
+    let results = backlog.await.expect("no panic");
+    assert!(results.iter().all(is_stored), "{results:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_hands_over_is_sent_no_publish_twice() {
+    let cluster = Cluster::three(133).await;
+    let leader = cluster.leader().await;
+    for place in &cluster.places {
+        place.hang.delay_syncs(50);
+    }
+    let handing = cluster.replica(leader).hand_over(seconds(3));
+    let backlog = forward(&cluster, (leader + 1) % 3, numbered(1, 15));
+    let (results, ()) = tokio::join!(backlog, handing);
+    assert!(results.iter().all(is_stored), "{results:?}");
+    assert_ne!(cluster.leader().await, leader);
+    assert_eq!(cluster.net.submitted(&cluster.address(leader)) / LARGE, 15);
 }

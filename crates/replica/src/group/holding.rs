@@ -1,4 +1,4 @@
-//! When a leader holds its next entry back: for its own disk, or for its followers'.
+//! When a leader holds its next entry back: for its own disk, for its followers', or for its successor.
 //!
 //! Invariant: nothing is held back by a node that knows that it does not lead.
 
@@ -12,17 +12,39 @@ use crate::{identity::NodeId, limits};
 impl Group {
     /// Completes once an entry should be proposed. Cancel-safe.
     pub(crate) async fn ready_for_entry(&self) {
-        if !self.leads() || !(self.unwritten.is_full() || self.wait_for_majority().is_some()) {
+        let is_held =
+            || self.unwritten.is_full() || self.hands_over() || self.wait_for_majority().is_some();
+        if !self.leads() || !is_held() {
             return;
         }
         let ready = async {
             self.unwritten.room().await;
             self.majority_heard().await;
+            self.handed_over().await;
         };
         tokio::select! {
             biased;
             () = ready => {}
             _ = self.leader_changed(Some(self.ground.me)) => {}
+        }
+    }
+
+    /// Whether this node leads, and has begun to hand that over.
+    pub(crate) fn hands_over(&self) -> bool {
+        self.leadership.heard().hand_over.is_some()
+    }
+
+    /// Completes unless a hand-over has just begun. Raft would refuse all that waits, which would come here again and fill the
+    /// lines that the successor needs for its election.
+    async fn handed_over(&self) {
+        let begun @ Some((_, since)) = self.leadership.heard().hand_over else {
+            return;
+        };
+        let left = (since + limits::SUCCESSOR_AWAITED_MAX).saturating_sub(self.clock().monotonic());
+        tokio::select! {
+            biased;
+            _ = self.leadership.changed(begun, |heard| heard.hand_over) => {}
+            () = self.clock().sleep(left) => {}
         }
     }
 
@@ -39,7 +61,7 @@ impl Group {
             false => self.silence_of_leaders(),
         };
         let longest = limits::LEADER_SILENT_MAX.max(self.ground.timing.election_max);
-        self.leader() == Some(leader) && silence < longest
+        self.likely_leader() == Some(leader) && silence < longest
     }
 
     /// How long ago this leader sent the last that a majority has answered.
@@ -68,7 +90,7 @@ impl Group {
         let refused_after = self.ground.timing.election_max;
         let silence = match self.silence_of_majority() {
             Some(silence) => silence,
-            None => refused_after + self.leadership.led_for(self.clock().as_ref()),
+            None => refused_after + self.leadership.led_for(self.clock().monotonic()),
         };
         // The entry takes a moment to get there.
         if silence < refused_after * 7 / 8 || self.known_voters().len() <= 1 {

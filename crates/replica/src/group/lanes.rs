@@ -25,14 +25,15 @@ impl Group {
         up: Stream,
     ) -> BoxStream<'static, Bytes> {
         let (brim, ticks) = (Arc::clone(&self.ground.brim), self.ticks.clone());
-        let (leadership, from) = (Arc::clone(&self.leadership), head.from);
+        let leadership = Arc::clone(&self.leadership);
         let requests = up.scan((), move |(), message| {
             let room = !brim.load(Ordering::Acquire);
             let request = message.ok().filter(|_| room).and_then(|bytes| {
                 ticks.note_heard();
-                leadership.sender.store(from, Ordering::Release);
                 let form: AppendForm = message::decode("append", bytes).ok()?;
-                Some(AppendEntriesRequest::<Types>::from(form))
+                let request = AppendEntriesRequest::<Types>::from(form);
+                leadership.note_append(request.vote);
+                Some(request)
             });
             std::future::ready(request)
         });

@@ -28,7 +28,7 @@ impl Group {
             if is_heard || self.vote().await != Some(last) {
                 return;
             }
-            if self.leadership.stands.load(Ordering::Acquire) && may() {
+            if self.stands.load(Ordering::Acquire) && may() {
                 let raft = self.raft.clone();
                 // Whoever has not seen it yet refuses, and nothing has happened.
                 let standing = async move { raft.trigger().elect(true).await };

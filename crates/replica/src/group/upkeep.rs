@@ -102,7 +102,7 @@ impl Group {
         let metrics = metrics.borrow_watched();
         let replication = metrics.replication.as_ref()?;
         let newest = metrics.last_log_index.unwrap_or(0);
-        let led = self.leadership.led_for(self.ground.env.clock.as_ref());
+        let led = self.leadership.led_for(self.clock().monotonic());
         let heard = metrics.heartbeat.as_ref();
         let silence = |node: &u64| {
             let heard = heard.and_then(|heard| heard.get(node).cloned().flatten());

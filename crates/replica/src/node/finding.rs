@@ -23,11 +23,10 @@ impl Node {
         addresses.remove("");
         held(&self.unreached).retain(|address, _| addresses.contains(address));
         let now = self.env.clock.monotonic();
-        for (address, (node, when)) in &*held(&self.whereabouts) {
-            if *node == self.me() && now < *when + limits::OWN_FOR {
-                addresses.remove(address);
-            }
-        }
+        addresses.retain(|address| {
+            let there = held(&self.whereabouts).get(address).copied();
+            !there.is_some_and(|(node, when)| node == self.me() && now < when + limits::OWN_FOR)
+        });
         for address in addresses {
             let hello = self.hello(greeting);
             self.spawn("greeting", Arc::clone(self).greet(address, hello));
@@ -117,7 +116,7 @@ impl Node {
     /// Takes the addresses of the node table; those of founders came with their greetings.
     pub(super) fn note_addresses(&self) {
         for (node, address) in self.table_addresses() {
-            if self.asker.address(node).is_none() {
+            if self.asker.address(node).is_none() && !self.is_let_go(node) {
                 self.asker.set_address(node, &address);
             }
         }

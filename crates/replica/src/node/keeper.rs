@@ -225,62 +225,6 @@ impl Node {
         }
     }
 
-    /// As leader of the cluster's own group: moves one leadership from a node that has two more than another, if any.
-    async fn spread_leaders(&self) {
-        let Some(meta) = self.meta().filter(|meta| meta.group.leads()) else {
-            return;
-        };
-        if meta.machine.with(|state| state.change().is_some()) {
-            return;
-        }
-        let voters = meta.machine.with(Meta::voters);
-        let led = |node: NodeId| {
-            let groups = self.groups();
-            let led = groups.iter().filter(|group| group.leader() == Some(node));
-            led.count()
-        };
-        // Only nodes that this one hears are given more.
-        let Some(progress) = meta.group.progress() else {
-            return;
-        };
-        let alive = |node: &NodeId| {
-            let heard = progress.nodes.iter().find(|known| known.node == node.get());
-            *node == self.me()
-                || heard.is_some_and(|known| {
-                    Duration::from_millis(known.silent_ms) < limits::TICK_EVERY
-                        && known.index + limits::KEEP_ENTRIES >= progress.newest
-                })
-        };
-        let Some(most) = voters.iter().copied().max_by_key(|node| led(*node)) else {
-            return;
-        };
-        let mut fewer: Vec<_> = voters.iter().copied().filter(alive).collect();
-        fewer.retain(|node| led(most) >= led(*node) + 2);
-        fewer.sort_by_cached_key(|node| led(*node));
-        let mut least = None;
-        for node in fewer {
-            if self.may_lead(node).await {
-                least = Some(node);
-                break;
-            }
-        }
-        let Some(least) = least else { return };
-        let moved = self
-            .shards()
-            .iter()
-            .find(|shard| shard.group.leader() == Some(most));
-        let Some(shard) = moved else { return };
-        if most == self.me() {
-            let _again = shard.group.transfer(least).await;
-        } else {
-            let ask = Ask::HandOver(least.get());
-            let asked = self
-                .asker
-                .ask(most, shard.group.id().0, ask, limits::ASK_MAX);
-            let _again = asked.await;
-        }
-    }
-
     /// Whether `node` answers and takes leaderships over: a started disk that is not admitted, an old or full one, or a
     /// node that goes down may not lead.
     pub(super) async fn may_lead(&self, node: NodeId) -> bool {

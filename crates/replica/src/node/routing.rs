@@ -108,7 +108,7 @@ impl Node {
         let shard = self.formed_shard(id, deadline).await?;
         let (packet, targets) = ((packet, shard.turns.take()), self.targets(&shard));
         let place = |node: NodeId| targets.iter().position(|it| *it == node).map(Target);
-        let mut known = shard.group.leader();
+        let mut known = shard.group.likely_leader();
         let first = |known: Option<NodeId>| {
             let first = known.and_then(place).or_else(|| place(self.me()));
             first.unwrap_or(Target(0))
@@ -172,8 +172,8 @@ impl Node {
         // Trying others during an election fills the lines, and brings packets to the winner in any order. A machine that is gone
         // would hold it for a whole attempt.
         let group = &shard.group;
-        let may_lead = || group.likely_leader() == Some(to) || !group.hears_of_leaders();
-        group.leader() == Some(to) || (may_lead() && self.answering_nodes().contains(&to))
+        group.likely_leader() == Some(to)
+            || (!group.hears_of_leaders() && self.answering_nodes().contains(&to))
     }
 
     /// Waits `until` then, or for another leader than the `known` one; who is known then.
@@ -191,7 +191,7 @@ impl Node {
         let left = until.saturating_sub(clock.monotonic());
         tokio::select! {
             biased;
-            leader = shard.group.leader_changed(known) => Ok(leader),
+            leader = shard.group.likely_leader_changed(known) => Ok(leader),
             () = self.reach.is_given_up(shard.group.id(), clock), if !route.may_be_stored() => {
                 Err(LogError::NoMajority { shard: shard.id })
             }
@@ -221,14 +221,20 @@ impl Node {
         let _expected = shard.source.expect_readers();
         let sent = self.send(shard, to, packet.clone());
         turn.note_sent(to);
+        let ended = |outcome: Option<packer::Outcome>| {
+            if outcome.as_ref().is_none_or(keeps_its_turn) {
+                turn.note_returned();
+            }
+            (outcome, End::Outcome)
+        };
         let (pushed, outcome) = match sent {
             Ok(sent) => sent,
-            Err(outcome) => return (outcome, End::Outcome),
+            Err(outcome) => return ended(outcome),
         };
         let unknown = packer::Outcome::Unanswered(Unanswered::Unknown);
         let end = tokio::select! {
             biased;
-            outcome = outcome => return (Some(outcome.unwrap_or(unknown)), End::Outcome),
+            outcome = outcome => return ended(Some(outcome.unwrap_or(unknown))),
             leader = newer(shard, known, to) => End::Leader(leader),
             () = self.attempt_over(shard, to, patience, ends) => End::Time,
         };
@@ -286,7 +292,7 @@ impl Node {
         let shard = self.formed_shard(id, deadline).await?;
         let asking = async {
             loop {
-                let leader = shard.group.leader();
+                let leader = shard.group.likely_leader();
                 let asked = match leader {
                     Some(leader) => tokio::select! {
                         biased;
@@ -301,7 +307,7 @@ impl Node {
                 }
                 tokio::select! {
                     biased;
-                    _ = shard.group.leader_changed(leader) => {}
+                    _ = shard.group.likely_leader_changed(leader) => {}
                     () = self.env.clock.sleep(limits::ASK_AGAIN) => {}
                 }
             }
@@ -328,6 +334,12 @@ impl Node {
     }
 }
 
+/// Whether later packets wait for one that has this `outcome` to be sent again. They do not for one that found no room.
+const fn keeps_its_turn(outcome: &packer::Outcome) -> bool {
+    use packer::Outcome::{Failed, Replies};
+    !matches!(outcome, Replies(_) | Failed(LogError::Overloaded { .. }))
+}
+
 /// What an attempt came to: its replies, or what the route is told.
 fn judged(
     outcome: Option<packer::Outcome>,
@@ -352,7 +364,7 @@ fn judged(
 async fn newer(shard: &Shard, known: Option<NodeId>, tried: NodeId) -> NodeId {
     let mut known = known;
     loop {
-        known = shard.group.leader_changed(known).await;
+        known = shard.group.likely_leader_changed(known).await;
         if let Some(leader) = known.filter(|leader| *leader != tried) {
             return leader;
         }

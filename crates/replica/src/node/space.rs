@@ -14,7 +14,7 @@ use halley_shard::Command;
 use halley_store::GroupId;
 
 use super::{Node, begin::META, held};
-use crate::{group::Group, limits, raft::machine::away, room::Fill};
+use crate::{group::Group, limits, raft::machine::away, room::Fill, shard::Shard};
 
 /// What the groups' logs were asked to let go when they were looked at last.
 #[derive(Debug, Default)]
@@ -49,6 +49,26 @@ impl Node {
             value,
             limit,
         })
+    }
+
+    /// The same for the next entry of a `shard`, which is handed over where another replica may have room.
+    ///
+    /// # Errors
+    /// The disk is full, or its commands are to go to the next leader.
+    pub(super) async fn has_room_for_entry(&self, shard: &Shard) -> Result<(), LogError> {
+        let Err(full) = self.proposals_may_go_on() else {
+            return Ok(());
+        };
+        let (group, term) = (&shard.group, shard.group.told().term);
+        // Asking the others takes time, so further tries are left to the looks at the disk.
+        let is_first = shard.full_in_term.swap(term, Ordering::AcqRel) != term;
+        if is_first && self.relieved.load(Ordering::Acquire) {
+            self.hand_group_over(group).await;
+        }
+        if group.hands_over() || !group.leads() {
+            return Err(LogError::NoLeader { shard: shard.id });
+        }
+        Err(full)
     }
 
     pub(super) async fn look_at_disk(&self) {

@@ -118,7 +118,7 @@ impl Node {
         let Some(shard) = self.shard(id) else {
             return Err(no_leader);
         };
-        self.proposals_may_go_on()?;
+        self.has_room_for_entry(shard).await?;
         let (wall, monotonic) = self.clocks_now(shard);
         let floor = shard.source.with(|feed| feed.shard().time());
         let stamp = self.with_stamper(shard, |stamper| stamper.stamp(wall, monotonic));

@@ -42,6 +42,8 @@ struct State {
     snapshots: BTreeMap<String, u64>,
     /// Messages with entries or commits so far, and answers to them, by whom they were for.
     appends: BTreeMap<String, (u64, u64)>,
+    /// Bytes of commands so far, by whom they were for.
+    submitted: BTreeMap<String, usize>,
 }
 
 /// Messages of streams over so many bytes are large: entries and snapshots, and no signs of life.
@@ -139,6 +141,11 @@ impl Net {
             let (messages, answers) = state.appends.entry(to.into()).or_default();
             *if is_answer { answers } else { messages } += 1;
         }
+    }
+
+    /// How many bytes of commands were sent to `to`.
+    pub(crate) fn submitted(&self, to: &str) -> usize {
+        self.state().submitted.get(to).copied().unwrap_or_default()
     }
 
     fn delay_to(&self, to: &str, message: &Bytes) -> Duration {
@@ -239,6 +246,9 @@ impl Peers for Cable {
             let up = up.then(move |message| {
                 let delay = way.delay_to(&end, &message);
                 way.note(lane, &end, false);
+                if lane == Lane::Submit {
+                    *way.state().submitted.entry(end.clone()).or_default() += message.len();
+                }
                 let way = Arc::clone(&way);
                 async move {
                     let _either = tokio::time::timeout(delay, way.healed.notified()).await;

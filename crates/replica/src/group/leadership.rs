@@ -1,0 +1,160 @@
+//! Who leads a group, as this node has heard: from its Raft, and a moment earlier from a new leader's appends. Raft names a new
+//! leader only once this node has synced its vote.
+//!
+//! Invariant: of the two, the higher vote counts. This says whom to ask, never who decides.
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
+};
+
+use tokio::sync::Notify;
+
+use crate::{identity::NodeId, limits, raft::Vote};
+
+/// Of one group.
+#[derive(Debug)]
+pub(super) struct Leadership {
+    me: NodeId,
+    heard: Mutex<Heard>,
+    changed: Notify,
+}
+
+/// What is known at one moment. Times are of the monotonic clock.
+#[derive(Debug, Default)]
+pub(super) struct Heard {
+    /// Whom Raft names.
+    pub(super) leader: Option<NodeId>,
+    pub(super) voters: Arc<[NodeId]>,
+    /// Raft's vote.
+    vote: Option<Vote>,
+    /// That of an append, while it is higher.
+    higher: Option<Vote>,
+    /// Since when this node leads.
+    pub(super) led_since: Option<Duration>,
+    /// When it last ceased to.
+    pub(super) led_until: Option<Duration>,
+    /// To whom it hands over, and since when. Raft then takes no entries for the rest of the term.
+    pub(super) hand_over: Option<(NodeId, Duration)>,
+}
+
+impl Heard {
+    /// Whom Raft names, or is about to.
+    pub(super) fn likely_leader(&self) -> Option<NodeId> {
+        self.higher
+            .map_or(self.leader, |vote| NodeId::new(vote.leader_id.node_id))
+    }
+}
+
+impl Leadership {
+    pub(super) fn new(me: NodeId) -> Self {
+        Self {
+            me,
+            heard: Mutex::default(),
+            changed: Notify::new(),
+        }
+    }
+
+    pub(super) fn heard(&self) -> MutexGuard<'_, Heard> {
+        self.heard.lock().expect("nobody panics holding it")
+    }
+
+    /// Raft has this `vote`, and names `leader`.
+    pub(super) fn note_vote(&self, vote: Vote, leader: Option<NodeId>, now: Duration) {
+        let mut heard = self.heard();
+        heard.higher = heard.higher.filter(|higher| *higher > vote);
+        let before = heard.vote.replace(vote).map(|vote| vote.leader_id);
+        if heard.leader != leader || before != Some(vote.leader_id) {
+            heard.leader = leader;
+            heard.led_until = heard.led_since.map(|_| now).or(heard.led_until);
+            heard.led_since = (leader == Some(self.me)).then_some(now);
+            heard.hand_over = None;
+        }
+        drop(heard);
+        self.changed.notify_waiters();
+    }
+
+    /// An append with this `vote` has come.
+    pub(super) fn note_append(&self, vote: Vote) {
+        let mut heard = self.heard();
+        if Some(vote) > heard.higher.or(heard.vote) {
+            heard.higher = Some(vote);
+            drop(heard);
+            self.changed.notify_waiters();
+        }
+    }
+
+    /// This node hands over, if it leads: to the `wanted` successor, unless it still waits for another. Two would both stand.
+    pub(super) fn choose_successor(&self, wanted: NodeId, now: Duration) -> NodeId {
+        let mut heard = self.heard();
+        if heard.leader != Some(self.me) {
+            return wanted;
+        }
+        let (first, since) = *heard.hand_over.get_or_insert((wanted, now));
+        let is_awaited = now < since + limits::SUCCESSOR_AWAITED_MAX;
+        if is_awaited { first } else { wanted }
+    }
+
+    /// How long this node has led; nothing where it does not.
+    pub(super) fn led_for(&self, now: Duration) -> Duration {
+        now.saturating_sub(self.heard().led_since.unwrap_or(now))
+    }
+
+    /// Completes once `part` of what is heard is not the `known` one, with what it is then. Cancel-safe.
+    pub(super) async fn changed<T: PartialEq>(&self, known: T, part: fn(&Heard) -> T) -> T {
+        loop {
+            let changed = self.changed.notified();
+            let now = part(&self.heard());
+            if now != known {
+                return now;
+            }
+            changed.await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: Duration = Duration::from_secs(1);
+
+    /// That of node 1, where `leader` leads in term 5.
+    fn led_by(leader: u64) -> Leadership {
+        let leadership = Leadership::new(NodeId::new(1).expect("a node"));
+        leadership.note_vote(Vote::new_committed(5, leader), NodeId::new(leader), NOW);
+        leadership
+    }
+
+    #[test]
+    fn the_higher_vote_names_the_likely_leader() {
+        let leadership = led_by(2);
+        let likely = || leadership.heard().likely_leader().map(NodeId::get);
+        leadership.note_append(Vote::new_committed(4, 3));
+        assert_eq!(likely(), Some(2), "the leader before is late");
+        leadership.note_append(Vote::new_committed(6, 3));
+        leadership.note_append(Vote::new_committed(5, 2));
+        assert_eq!(likely(), Some(3));
+        leadership.note_vote(Vote::new(6, 3), None, NOW);
+        assert_eq!(likely(), Some(3), "Raft has yet to hear who has won");
+        leadership.note_vote(Vote::new(7, 2), None, NOW);
+        leadership.note_append(Vote::new_committed(6, 3));
+        assert_eq!(likely(), None, "another election has begun");
+    }
+
+    #[test]
+    fn a_hand_over_lasts_from_its_first_try_until_the_term_ends() {
+        let (follower, leader) = (led_by(2), led_by(1));
+        let [second, third] = [2, 3].map(|id| NodeId::new(id).expect("a node"));
+        follower.choose_successor(third, NOW);
+        assert_eq!(follower.heard().hand_over, None);
+        leader.choose_successor(second, NOW);
+        leader.note_vote(Vote::new_committed(5, 1), NodeId::new(1), NOW);
+        assert_eq!(leader.choose_successor(third, NOW), second);
+        let late = NOW + limits::SUCCESSOR_AWAITED_MAX;
+        assert_eq!(leader.choose_successor(third, late), third);
+        assert_eq!(leader.heard().hand_over, Some((second, NOW)));
+        leader.note_vote(Vote::new_committed(7, 1), NodeId::new(1), late);
+        assert_eq!(leader.heard().hand_over, None);
+    }
+}
