@@ -40,6 +40,7 @@ use crate::{
     question::{Ask, Say},
     raft::{
         Answer, LeaderId, LogId, Payload, Runtime, Ticks, Told, Types,
+        answered::Answered,
         lagging::Lagging,
         log::GroupLog,
         machine::{GroupState, Machine, described},
@@ -101,6 +102,7 @@ pub(crate) struct Group {
     ticks: Ticks,
     growth: Mutex<growth::Growth>,
     lagging: Arc<Lagging>,
+    answered: Arc<Answered>,
     unwritten: Arc<Unwritten>,
     watcher: Mutex<Option<Task>>,
     pub(crate) machine: Arc<dyn Machine>,
@@ -165,6 +167,7 @@ impl Group {
             Arc::clone(&env.clock),
             Arc::clone(&env.spawn),
         );
+        let answered = Arc::clone(&links.answered);
         let snapshots = ground.snapshots.clone();
         if let Some(newest) = snapshots.newest(id) {
             let told = |error: std::io::Error| format!("{name}: {error}");
@@ -207,6 +210,7 @@ impl Group {
             ticks,
             growth: Mutex::default(),
             lagging,
+            answered,
             unwritten,
             watcher: Mutex::new(Some(watcher)),
             machine,

@@ -3,6 +3,7 @@
 //!
 //! Invariant: nothing of openraft's leaves this module and [`crate::group`].
 
+pub(crate) mod answered;
 pub(crate) mod arriving;
 mod heartbeat;
 pub(crate) mod lagging;

@@ -246,3 +246,23 @@ async fn a_leader_that_hands_over_is_sent_no_publish_twice() {
     assert_ne!(cluster.leader().await, leader);
     assert_eq!(cluster.net.submitted(&cluster.address(leader)) / LARGE, 15);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_whose_followers_answer_late_is_sent_no_publish_twice() {
+    let mut cluster = Cluster::new(3, 134);
+    cluster.shards = 1;
+    cluster.net.buffer();
+    cluster.start_all().await;
+    cluster.served(0).await;
+    let leader = cluster.leader().await;
+    cluster.publish(leader, 1).await;
+    sleep(seconds(1)).await;
+    cluster.net.queue_answers(Duration::from_millis(500));
+    sleep(seconds(1)).await;
+    let backlog = tokio::spawn(forward(&cluster, (leader + 1) % 3, numbered(1, 15)));
+    sleep(seconds(1)).await;
+    cluster.net.queue_answers(Duration::ZERO);
+    let results = backlog.await.expect("no panic");
+    assert!(results.iter().all(is_stored), "{results:?}");
+    assert_eq!(cluster.net.submitted(&cluster.address(leader)) / LARGE, 15);
+}

@@ -57,7 +57,7 @@ impl Group {
     pub(crate) fn is_led_by(&self, leader: NodeId) -> bool {
         let silence = match leader == self.ground.me {
             true if self.known_voters().len() <= 1 => Duration::ZERO,
-            true => self.silence_of_majority().unwrap_or(Duration::MAX),
+            true => self.since_any_answer().unwrap_or(Duration::MAX),
             false => self.silence_of_leaders(),
         };
         let longest = limits::LEADER_SILENT_MAX.max(self.ground.timing.election_max);
@@ -70,13 +70,19 @@ impl Group {
         heard.map(|heard| heard.elapsed())
     }
 
+    /// How long ago a majority has last answered anything, however late.
+    fn since_any_answer(&self) -> Option<Duration> {
+        let answered = self.answered.by_majority(&self.known_voters())?;
+        Some(self.clock().monotonic().saturating_sub(answered))
+    }
+
     async fn majority_heard(&self) {
         let mut metrics = self.raft.metrics();
         while let Some(left) = self.wait_for_majority() {
             tokio::select! {
                 biased;
                 Ok(()) = metrics.changed() => {}
-                () = self.clock().sleep(left) => return,
+                () = self.clock().sleep(left) => {}
             }
         }
     }
@@ -96,6 +102,10 @@ impl Group {
         if silence < refused_after * 7 / 8 || self.known_voters().len() <= 1 {
             return None;
         }
-        (refused_after + limits::MAJORITY_AWAITED_MAX).checked_sub(silence)
+        // Answers that come late are in time again once the lines have brought here all that waits.
+        let unheard = silence.min(self.since_any_answer().unwrap_or(Duration::MAX));
+        let for_any = (refused_after + limits::MAJORITY_AWAITED_MAX).saturating_sub(unheard);
+        let in_all = (refused_after + limits::LATE_MAJORITY_AWAITED_MAX).saturating_sub(silence);
+        Some(for_any.min(in_all)).filter(|left| !left.is_zero())
     }
 }

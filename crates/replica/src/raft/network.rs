@@ -13,7 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::{FutureExt as _, Stream, StreamExt as _, stream};
+use futures_util::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _, stream};
 use halley_env::{BoxFuture, Clock, Spawn};
 use halley_store::{GroupId, SnapshotFile};
 use openraft::{
@@ -31,6 +31,7 @@ use openraft::{
 
 use super::{
     LeaderId, Types, Vote,
+    answered::Answered,
     heartbeat::Heartbeats,
     lagging::Lagging,
     log::GroupLog,
@@ -63,6 +64,7 @@ pub(crate) struct Links {
     log: GroupLog,
     clock: Arc<dyn Clock>,
     spawn: Arc<dyn Spawn>,
+    pub(crate) answered: Arc<Answered>,
     /// By follower.
     readers: BTreeMap<u64, Arc<Readers>>,
 }
@@ -85,6 +87,7 @@ impl Links {
             log,
             clock,
             spawn,
+            answered: Arc::default(),
             readers: BTreeMap::new(),
         }
     }
@@ -100,6 +103,7 @@ impl RaftNetworkFactory<Types> for Links {
             target: NodeId::new(target).expect("Raft is given ids of nodes only"),
             more: Arc::clone(&self.more),
             lagging: Arc::clone(&self.lagging),
+            answered: Arc::clone(&self.answered),
             voting: self.log.voting(),
             search: Search::new(self.log.clone()),
             clock: Arc::clone(&self.clock),
@@ -118,6 +122,7 @@ pub(crate) struct Link {
     target: NodeId,
     more: Arc<AtomicBool>,
     lagging: Arc<Lagging>,
+    answered: Arc<Answered>,
     voting: Arc<Voting>,
     search: Search,
     clock: Arc<dyn Clock>,
@@ -175,9 +180,12 @@ impl Link {
             PeerError::Unreachable(format!("{} has no known address", self.target))
         })?;
         let opening = self.asker.peers().open(&address, lane, up);
+        let (answered, clock) = (Arc::clone(&self.answered), Arc::clone(&self.clock));
+        let target = self.target;
+        let note = move |_: &Bytes| answered.note(target, clock.monotonic());
         tokio::select! {
             biased;
-            opened = opening => opened,
+            opened = opening => Ok(opened?.inspect_ok(note).boxed()),
             () = self.clock.sleep(limits::OPEN_MAX) => {
                 Err(PeerError::Unreachable(format!("{address} did not take a stream")))
             }

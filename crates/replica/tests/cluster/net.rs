@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::{StreamExt as _, stream::BoxStream};
+use futures_util::{FutureExt as _, StreamExt as _, stream::BoxStream};
 use halley_env::BoxFuture;
 use halley_replica::{Answering, Lane, PeerError, Peers, Stream};
 use tokio::sync::Notify;
@@ -36,6 +36,8 @@ struct State {
     queued: BTreeMap<(String, String), Duration>,
     /// Whether streams are sent on while their receiver does not read.
     is_buffered: bool,
+    /// How much later the answers on such streams arrive.
+    answers_late: Duration,
     /// Questions so far, by whom they were for.
     asked: BTreeMap<String, u64>,
     /// Snapshots on their way or gone so far, by whom they were for.
@@ -102,6 +104,11 @@ impl Net {
     /// Streams that are opened from now on hold what is not read yet, as the windows of HTTP/2 do.
     pub(crate) fn buffer(&self) {
         self.state().is_buffered = true;
+    }
+
+    /// The answers on [such streams](Self::buffer) arrive so much later from now on, as behind publishes on a full line.
+    pub(crate) fn queue_answers(&self, time: Duration) {
+        self.state().answers_late = time;
     }
 
     /// Each large message on a stream to `to` takes so long from now on, one after the other.
@@ -262,7 +269,10 @@ impl Peers for Cable {
                 up.boxed()
             };
             let up = breaking(up, Arc::clone(&net), own.clone(), to.clone());
-            let down = there.open(lane, up).then(late);
+            let mut down = there.open(lane, up).then(late).boxed();
+            if is_buffered {
+                down = queued(down, Arc::clone(&net));
+            }
             let (way, end) = (Arc::clone(&self.net), to.clone());
             let down = down.inspect(move |_| way.note(lane, &end, true)).boxed();
             Ok(breaking(down, net, own, to))
@@ -288,6 +298,15 @@ fn buffered(stream: Stream) -> Stream {
             .await;
     });
     futures_util::stream::poll_fn(move |context| buffer.poll_recv(context)).boxed()
+}
+
+/// `answers`, each as late as `net` says when it is given.
+fn queued(answers: Stream, net: Arc<Net>) -> Stream {
+    let late = answers.map(move |answer| {
+        let time = net.state().answers_late;
+        tokio::time::sleep(time).map(|()| answer)
+    });
+    late.buffered(1_024).boxed()
 }
 
 /// `stream` until the way between `a` and `b` breaks.
