@@ -422,6 +422,16 @@ impl Group {
             .map_err(|error| error.to_string())
     }
 
+    /// To whom this leader hands over.
+    pub(crate) fn successor(&self) -> Option<NodeId> {
+        self.leadership.heard().successor
+    }
+
+    /// `node` is not waited for as the successor any more.
+    pub(crate) fn forget_successor(&self, node: NodeId) {
+        self.leadership.heard().successor.take_if(|it| *it == node);
+    }
+
     /// Ends the group.
     pub(crate) async fn close(&self) {
         self.closing.store(true, Ordering::Release);

@@ -41,7 +41,7 @@ pub(crate) struct Shard {
     pub(crate) group: Arc<Group>,
     pub(crate) packer: Arc<Packer>,
     pub(crate) turns: Turns,
-    /// The last term in which one of its entries found this node's disk full.
+    /// The last term in which one of its entries found this node's disk full; 0 while it has room.
     pub(crate) full_in_term: AtomicU64,
     pub(crate) source: Arc<Source>,
     gate: Arc<Gate>,

@@ -96,3 +96,32 @@ async fn each_of_three_replicas_comes_to_lead_one_of_three_shards() {
         assert_eq!(cluster.leaders(0).await, leaders, "{seed}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_whose_successor_is_lost_hands_over_to_the_next() {
+    // Either may be chosen, and it is lost at each step of that.
+    for (after, ms) in [1, 2]
+        .into_iter()
+        .flat_map(|after| (1..6).map(move |ms| (after, ms)))
+    {
+        let cluster = Cluster::three(104).await;
+        let leader = cluster.leader().await;
+        cluster.publish(leader, 10).await;
+        let losing = async {
+            tokio::time::sleep(Duration::from_millis(ms)).await;
+            // It gets no more questions from the leader.
+            let lost = cluster.address((leader + after) % 3);
+            cluster.net.refuse(&cluster.address(leader), &lost);
+        };
+        let began = Instant::now();
+        tokio::join!(
+            cluster.replica(leader).hand_over(Duration::from_secs(3)),
+            losing
+        );
+        let took = began.elapsed();
+        assert!(
+            took < Timing::default().election_min,
+            "{after}, {ms}: {took:?}"
+        );
+    }
+}

@@ -104,7 +104,7 @@ async fn an_old_copy_of_a_disk_makes_no_majority_for_a_former_leader() {
         node.start();
     }
     cluster.ready().await;
-    // A node that leads `meta` too would soon give the shard away.
+    // A node that leads both would soon give one away.
     let leader = cluster.nodes[0].sees("a leader that stays", |status| {
         let of_meta = status.groups.first()?.leader.as_ref()?;
         status

@@ -31,19 +31,19 @@ impl Group {
 
     /// Whether this node leads, and has begun to hand that over.
     pub(crate) fn hands_over(&self) -> bool {
-        self.leadership.heard().hand_over.is_some()
+        self.leadership.heard().hands_over_since.is_some()
     }
 
     /// Completes unless a hand-over has just begun. Raft would refuse all that waits, which would come here again and fill the
     /// lines that the successor needs for its election.
     async fn handed_over(&self) {
-        let begun @ Some((_, since)) = self.leadership.heard().hand_over else {
+        let Some(since) = self.leadership.heard().hands_over_since else {
             return;
         };
         let left = (since + limits::SUCCESSOR_AWAITED_MAX).saturating_sub(self.clock().monotonic());
         tokio::select! {
             biased;
-            _ = self.leadership.changed(begun, |heard| heard.hand_over) => {}
+            _ = self.leadership.changed(Some(since), |heard| heard.hands_over_since) => {}
             () = self.clock().sleep(left) => {}
         }
     }

@@ -34,8 +34,10 @@ pub(super) struct Heard {
     pub(super) led_since: Option<Duration>,
     /// When it last ceased to.
     pub(super) led_until: Option<Duration>,
-    /// To whom it hands over, and since when. Raft then takes no entries for the rest of the term.
-    pub(super) hand_over: Option<(NodeId, Duration)>,
+    /// Since when it hands over. Raft then takes no entries for the rest of the term.
+    pub(super) hands_over_since: Option<Duration>,
+    /// To whom.
+    pub(super) successor: Option<NodeId>,
 }
 
 impl Heard {
@@ -68,7 +70,7 @@ impl Leadership {
             heard.leader = leader;
             heard.led_until = heard.led_since.map(|_| now).or(heard.led_until);
             heard.led_since = (leader == Some(self.me)).then_some(now);
-            heard.hand_over = None;
+            (heard.hands_over_since, heard.successor) = (None, None);
         }
         drop(heard);
         self.changed.notify_waiters();
@@ -90,9 +92,10 @@ impl Leadership {
         if heard.leader != Some(self.me) {
             return wanted;
         }
-        let (first, since) = *heard.hand_over.get_or_insert((wanted, now));
-        let is_awaited = now < since + limits::SUCCESSOR_AWAITED_MAX;
-        if is_awaited { first } else { wanted }
+        if now >= *heard.hands_over_since.get_or_insert(now) + limits::SUCCESSOR_AWAITED_MAX {
+            heard.successor = None;
+        }
+        *heard.successor.get_or_insert(wanted)
     }
 
     /// How long this node has led; nothing where it does not.
@@ -147,14 +150,14 @@ mod tests {
         let (follower, leader) = (led_by(2), led_by(1));
         let [second, third] = [2, 3].map(|id| NodeId::new(id).expect("a node"));
         follower.choose_successor(third, NOW);
-        assert_eq!(follower.heard().hand_over, None);
+        assert_eq!(follower.heard().hands_over_since, None);
         leader.choose_successor(second, NOW);
         leader.note_vote(Vote::new_committed(5, 1), NodeId::new(1), NOW);
         assert_eq!(leader.choose_successor(third, NOW), second);
         let late = NOW + limits::SUCCESSOR_AWAITED_MAX;
         assert_eq!(leader.choose_successor(third, late), third);
-        assert_eq!(leader.heard().hand_over, Some((second, NOW)));
+        assert_eq!(leader.heard().hands_over_since, Some(NOW));
         leader.note_vote(Vote::new_committed(7, 1), NodeId::new(1), late);
-        assert_eq!(leader.heard().hand_over, None);
+        assert_eq!(leader.heard().hands_over_since, None);
     }
 }

@@ -238,13 +238,15 @@ impl Node {
         matches!(asked.await, Ok(Say::Done(())))
     }
 
-    /// Hands a group to whoever has most of it among those that may lead it.
+    /// Hands a group to the successor that it has, or else to whoever has most of it, among those that may lead it.
     pub(super) async fn hand_group_over(&self, group: &Group) {
         let mut voters = group.standing().voters;
-        while let Some(other) = group.most_current(&voters) {
+        let mut chosen = group.successor();
+        while let Some(other) = chosen.take().or_else(|| group.most_current(&voters)) {
             if self.may_lead(other).await && group.transfer(other).await.is_ok() {
                 return;
             }
+            group.forget_successor(other);
             voters.remove(&other);
         }
     }

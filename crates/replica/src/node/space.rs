@@ -98,6 +98,9 @@ impl Node {
         metrics::gauge!("halley_replica_disk_full").set(u8::from(seen.scarce.is_some()));
         let Some(scarce) = seen.scarce else {
             if was_full {
+                for shard in self.shards() {
+                    shard.full_in_term.store(0, Ordering::Release);
+                }
                 tracing::warn!(
                     free_bytes = seen.free,
                     "there is room on the disk again: proposals may go on"

@@ -34,7 +34,9 @@ impl Node {
             let needs_all = node == me && count(most) == count(me) + 2;
             let needed = voters.iter().filter(|voter| needs_all || **voter == node);
             let asked = needed.map(async |&voter| {
-                (voter == me || is_current(&meta.group, voter)) && self.may_lead(voter).await
+                let mut led = self.shards_led_by(me).chain([meta.group.as_ref()]);
+                let keeps_up = voter == me || led.all(|group| is_current(group, voter));
+                keeps_up && self.may_lead(voter).await
             });
             if !join_all(asked).await.contains(&false) {
                 return self.move_leadership(group, from, node).await;
@@ -58,8 +60,8 @@ impl Node {
     }
 }
 
-/// Whether this leader of `meta` hears `node`, which lacks little.
-fn is_current(meta: &Group, node: NodeId) -> bool {
-    meta.silence(node).unwrap_or(Duration::MAX) < limits::TICK_EVERY
-        && meta.lacks(node).unwrap_or(u64::MAX) <= limits::KEEP_ENTRIES
+/// Whether this leader of `group` hears `node`, which lacks little.
+fn is_current(group: &Group, node: NodeId) -> bool {
+    group.silence(node).unwrap_or(Duration::MAX) < limits::TICK_EVERY
+        && group.lacks(node).unwrap_or(u64::MAX) <= limits::KEEP_ENTRIES
 }
