@@ -36,6 +36,21 @@ pub trait DiskFile: Debug + Send + Sync {
     }
     /// Says that what is durable of it will hardly be read: the system may have the memory back in which it keeps that.
     fn uncache(&self) {}
+    /// Takes the space for the file's first `length` bytes without writing them; `false` where the file system cannot.
+    ///
+    /// # Errors
+    /// What the operating system says; part of the space may be taken.
+    fn reserve(&self, _length: u64) -> io::Result<bool> {
+        Ok(false)
+    }
+    /// Frees the space of a file in small steps: closing it would free all at once, and hold up the syncs of other files. Only for
+    /// the last holder of a file whose removal is durable. A file that still has a name is left as it is.
+    ///
+    /// # Errors
+    /// What the operating system says; closing it frees the rest.
+    fn free_in_steps(&self) -> io::Result<()> {
+        Ok(())
+    }
     /// Length in bytes.
     ///
     /// # Errors

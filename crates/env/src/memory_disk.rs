@@ -54,6 +54,7 @@ struct State {
     generation: u64,
     operations: u64,
     uncached: u64,
+    freed: u64,
     looks: u64,
     /// The number of operations after which everything fails.
     fails_after: Option<u64>,
@@ -75,6 +76,7 @@ impl State {
             generation: 0,
             operations: 0,
             uncached: 0,
+            freed: 0,
             looks: 0,
             fails_after: None,
             out_of_descriptors: false,
@@ -247,6 +249,12 @@ impl MemoryDisk {
     #[must_use]
     pub fn uncached(&self) -> u64 {
         self.state().uncached
+    }
+
+    /// How many files were [freed in steps](crate::DiskFile::free_in_steps).
+    #[must_use]
+    pub fn freed(&self) -> u64 {
+        self.state().freed
     }
 
     /// How often it was asked for its [space](Disk::space).

@@ -55,6 +55,10 @@ impl DiskFile for File {
 const REST: u32 = 3;
 /// At most for so long.
 const REST_MAX: Duration = Duration::from_millis(250);
+/// Bytes of a removed file that are freed at a time.
+const FREED_BYTES: u64 = 2 * 1024 * 1024;
+/// A file has so long for each of its steps, and then the rest goes at once: space must come back as fast as it is filled.
+const FREED_WITHIN: Duration = Duration::from_millis(20);
 
 /// An open file that knows its name.
 #[derive(Debug)]
@@ -108,6 +112,21 @@ impl DiskFile for Named {
         let _only_advice = rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::DontNeed);
     }
 
+    fn reserve(&self, length: u64) -> io::Result<bool> {
+        reserve(&self.file, length).map_err(about(&self.path))
+    }
+
+    #[allow(clippy::disallowed_methods, reason = "it times the real disk")]
+    fn free_in_steps(&self) -> io::Result<()> {
+        let found = self.file.metadata().map_err(about(&self.path))?;
+        // Somebody keeps it by a hard link.
+        if found.nlink() > 0 {
+            return Ok(());
+        }
+        let began = Instant::now();
+        shorten(self, found.len(), || began.elapsed())
+    }
+
     fn length(&self) -> io::Result<u64> {
         DiskFile::length(&self.file).map_err(about(&self.path))
     }
@@ -117,11 +136,23 @@ impl DiskFile for Named {
     }
 }
 
-/// Reserves `bytes` for a file; where the file system cannot, nothing is known.
-fn reserve(file: &File, bytes: u64) -> io::Result<()> {
+/// Cuts a file of `length` bytes down to its last step, while the time that has `passed` allows.
+fn shorten(file: &dyn DiskFile, length: u64, passed: impl Fn() -> Duration) -> io::Result<()> {
+    let steps = u32::try_from(length.div_ceil(FREED_BYTES)).unwrap_or(u32::MAX);
+    let in_time = |_: &u32| passed() < FREED_WITHIN * steps;
+    for left in (1..steps).rev().take_while(in_time) {
+        file.set_len(u64::from(left) * FREED_BYTES)?;
+        // A journal would gather the steps otherwise.
+        file.sync_data()?;
+    }
+    Ok(())
+}
+
+/// Reserves `bytes` for a file; `false` where the file system cannot.
+fn reserve(file: &File, bytes: u64) -> io::Result<bool> {
     match rustix::fs::fallocate(file, FallocateFlags::empty(), 0, bytes) {
-        Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS) => Ok(()),
-        reserved => Ok(reserved?),
+        Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS) => Ok(false),
+        reserved => Ok(reserved.map(|()| true)?),
     }
 }
 
@@ -192,7 +223,7 @@ impl Disk for SystemDisk {
         let file = opened(|| options.open(path)).map_err(about(path))?;
         let reserved = reserve(&file, bytes).map_err(about(path));
         self.remove(path)?;
-        reserved
+        reserved.map(drop)
     }
 
     fn create_private_dir(&self, directory: &Path) -> io::Result<()> {
@@ -281,6 +312,56 @@ mod tests {
         assert!(read == written);
         assert_eq!(file.length().expect("a length"), 5 + written.len() as u64);
         std::fs::remove_dir_all(directory).expect("cleans up");
+    }
+
+    #[test]
+    fn space_is_reserved_and_what_was_written_stays() {
+        let directory = scratch("reserved");
+        let path = directory.join("a");
+        let file = SystemDisk.open(&path).expect("opens");
+        file.write_at(b"halley", 0).expect("writes");
+        let length = if file.reserve(100_000).expect("room") {
+            100_000
+        } else {
+            6
+        };
+        let content = std::fs::read(path).expect("reads");
+        assert_eq!((&content[..6], content.len()), (&b"halley"[..], length));
+        std::fs::remove_dir_all(directory).expect("cleans up");
+    }
+
+    #[test]
+    fn a_file_is_freed_only_once_it_has_no_name() {
+        let directory = scratch("freed");
+        let paths = ["a", "backup"].map(|name| directory.join(name));
+        let file = SystemDisk.open(&paths[0]).expect("opens");
+        let whole = 50 * FREED_BYTES;
+        file.set_len(whole).expect("grows");
+        std::fs::hard_link(&paths[0], &paths[1]).expect("links");
+        for path in paths {
+            file.free_in_steps().expect("nothing to do");
+            assert_eq!(file.length().expect("a length"), whole);
+            SystemDisk.remove(&path).expect("removes");
+        }
+        file.free_in_steps().expect("frees");
+        assert!(file.length().expect("a length") < whole);
+        std::fs::remove_dir_all(directory).expect("cleans up");
+    }
+
+    #[test]
+    fn a_file_is_shortened_step_by_step_unless_the_disk_is_slow() {
+        // What a sync takes, and how many of the file's eight steps are left in the end.
+        for (sync_ms, left) in [(0, 1), (20, 1), (50, 4), (300, 7)] {
+            let disk = crate::MemoryDisk::new();
+            let file = disk.open("/a".as_ref()).expect("opens");
+            file.set_len(7 * FREED_BYTES + 1).expect("grows");
+            let before = disk.operations();
+            let steps = || (disk.operations() - before) / 2;
+            let passed = || Duration::from_millis(steps() * sync_ms);
+            shorten(&*file, 7 * FREED_BYTES + 1, passed).expect("shortens");
+            assert_eq!(file.length().expect("a length"), left * FREED_BYTES);
+            assert_eq!(steps(), 8 - left);
+        }
     }
 
     #[test]

@@ -23,7 +23,9 @@ const BALLAST: &str = "ballast";
 const DAMAGED: &str = "damaged";
 /// Names tried for what is put aside.
 const ASIDE_MAX: u32 = 1_000;
-const CHUNK: usize = 1024 * 1024;
+/// By how much the ballast grows with one look, where its space is reserved and where it is written.
+const BALLAST_RESERVED_BYTES: u64 = 16 * 1024 * 1024;
+const BALLAST_WRITTEN_BYTES: u64 = 2 * 1024 * 1024;
 /// Made and removed at once, to find out what a quota leaves.
 const TRIAL: &str = "room";
 /// Most bytes that are tried.
@@ -340,25 +342,28 @@ impl DataRoom {
         Ok(())
     }
 
-    /// A little at a time, so that nobody waits long for the disk.
+    /// Adds a step to the ballast. Zeros are written only where space cannot be reserved, few at a time and synced: the system
+    /// would else write them all back at once, and the log would wait for that.
     fn put_ballast(&mut self, path: &Path, wanted: u64) -> io::Result<()> {
         let file = self.disk.open(path)?;
-        let step = wanted.min(self.ballast + 16 * CHUNK as u64);
-        let zeros = vec![0; CHUNK];
-        while self.ballast < step {
-            let length = usize::try_from(step - self.ballast)
-                .unwrap_or(CHUNK)
-                .min(CHUNK);
-            file.write_at(&zeros[..length], self.ballast)?;
-            self.ballast += length as u64;
+        let step = wanted.min(self.ballast + BALLAST_RESERVED_BYTES);
+        if file.reserve(step)? {
+            self.ballast = step;
+            return Ok(());
         }
+        let length = (wanted - self.ballast).min(BALLAST_WRITTEN_BYTES);
+        let zeros = vec![0; usize::try_from(length).expect("a step is small")];
+        file.write_at(&zeros, self.ballast)?;
+        file.sync_data()?;
+        file.uncache();
+        self.ballast += length;
         Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use halley_env::MemoryDisk;
+    use halley_env::{Env, MemoryDisk, SystemDisk};
 
     use super::*;
 
@@ -382,6 +387,36 @@ mod tests {
     fn fills(room: &mut DataRoom, was_full: bool) -> Fill {
         let looks = (0..TRIAL_EVERY).map(|_| room.look(was_full).expect("it can be looked at"));
         looks.last().expect("some").fill
+    }
+
+    #[test]
+    fn a_ballast_that_has_to_be_written_leaves_nothing_to_be_written_back() {
+        let disk = MemoryDisk::new();
+        drop(room(&disk));
+        assert_eq!(disk.uncached(), 8 * MB / BALLAST_WRITTEN_BYTES);
+        disk.sync_dir("/data".as_ref()).expect("its name stays");
+        disk.power_cut(Env::system().rng.as_ref());
+        assert!(disk.files().contains(&("/data/ballast".into(), 8 * MB)));
+    }
+
+    #[test]
+    fn a_ballast_is_reserved_where_the_file_system_can() {
+        let data = std::env::temp_dir().join(format!("halley-ballast-{}", std::process::id()));
+        let opened = DataRoom::open(Arc::new(SystemDisk), &data, DiskBounds::default());
+        let ((mut room, _lock), path) = (opened.expect("opens"), data.join(BALLAST));
+        let file = SystemDisk.open(&path).expect("opens");
+        let step = match file.reserve(1).expect("room") {
+            true => BALLAST_RESERVED_BYTES,
+            false => BALLAST_WRITTEN_BYTES,
+        };
+        for expected in [step, step + 1] {
+            room.put_ballast(&path, step + 1).expect("room");
+            assert_eq!(
+                [room.ballast, file.length().expect("a length")],
+                [expected; 2]
+            );
+        }
+        std::fs::remove_dir_all(data).expect("cleans up");
     }
 
     #[test]

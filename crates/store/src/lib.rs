@@ -7,6 +7,7 @@
 
 mod catalogue;
 mod record;
+mod removed;
 #[cfg(test)]
 mod seeded;
 mod snapshots;

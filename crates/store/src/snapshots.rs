@@ -26,7 +26,7 @@ use halley_env::Disk;
 
 use self::{beside::Beside, layout::Unread};
 pub use self::{file::SnapshotFile, writer::SnapshotWriter};
-use crate::{GroupId, catalogue::Noting, record::directory};
+use crate::{GroupId, catalogue::Noting, record::directory, removed};
 
 /// How many of a group are kept: one, and one to fall back to.
 const KEPT: usize = 2;
@@ -218,17 +218,20 @@ impl Snapshots {
     /// What the operating system says.
     pub fn install(&self, group: GroupId, file: &SnapshotFile) -> io::Result<()> {
         let beside = file.beside().take();
-        beside.map_or(Ok(()), |beside| self.keep(group, file, beside))
+        // Its group waits for this, so older ones are freed at once.
+        beside.map_or(Ok(()), |beside| self.keep(group, file, beside).map(drop))
     }
 
-    /// Gives a finished and synced file its name and its place in the list.
-    fn keep(&self, group: GroupId, file: &SnapshotFile, beside: Beside) -> io::Result<()> {
+    /// Gives a finished and synced file its name and its place in the list; those that were removed for it.
+    fn keep(
+        &self,
+        group: GroupId,
+        file: &SnapshotFile,
+        beside: Beside,
+    ) -> io::Result<Vec<SnapshotFile>> {
         let _changing = self.changing();
         beside.take_name(&self.path(group, file.index))?;
-        // Planted: see docs/internals/planted-bugs.md.
-        if !cfg!(halley_bug = "snapshot_rename_unsynced") {
-            self.disk.sync_dir(&self.directory)?;
-        }
+        self.sync_names()?;
         let mut state = self.state();
         let files = state.kept.entry(group).or_default();
         files.insert(file.index, file.clone());
@@ -236,8 +239,27 @@ impl Snapshots {
         if let Some(noting) = &self.noting {
             noting.kept(group, file);
         }
-        self.prune(group);
-        Ok(())
+        Ok(self.prune(group))
+    }
+
+    fn sync_names(&self) -> io::Result<()> {
+        // Planted: see docs/internals/planted-bugs.md.
+        if cfg!(halley_bug = "snapshot_rename_unsynced") {
+            return Ok(());
+        }
+        self.disk.sync_dir(&self.directory)
+    }
+
+    /// Frees the space of snapshots that were removed, once no loss of power can bring them back.
+    fn free(&self, files: Vec<SnapshotFile>) {
+        if files.is_empty() {
+            return;
+        }
+        if let Err(error) = self.sync_names() {
+            return tracing::warn!(%error, "the removal of an old snapshot is not durable yet");
+        }
+        let files = files.into_iter().filter_map(SnapshotFile::into_file);
+        files.for_each(removed::close);
     }
 
     /// Removes all whole snapshots of `group`; damaged ones stay.
@@ -257,30 +279,33 @@ impl Snapshots {
         Ok(())
     }
 
-    /// Removes all but the newest ones, and those behind the newest that cannot be read. What cannot be removed is left for the next start.
-    fn prune(&self, group: GroupId) {
+    /// Removes all but the newest ones, and those behind the newest that cannot be read, and gives them, still open. What cannot be
+    /// removed is left for the next start.
+    fn prune(&self, group: GroupId) -> Vec<SnapshotFile> {
         let mut state = self.state();
         let files = state.kept.entry(group).or_default();
         let behind = files.values().rev().skip(1);
         let unreadable = behind.filter(|file| file.is_unreadable());
-        let mut old: Vec<u64> = unreadable.map(|file| file.index).collect();
-        files.retain(|index, _| !old.contains(index));
+        let mut old: Vec<_> = unreadable.cloned().collect();
+        files.retain(|index, _| old.iter().all(|file| file.index != *index));
         while files.len() > KEPT
-            && let Some((index, _)) = files.pop_first()
+            && let Some((_, file)) = files.pop_first()
         {
-            old.push(index);
+            old.push(file);
         }
         let left: Vec<u64> = files.keys().copied().collect();
         drop(state);
-        for index in old {
-            let path = self.path(group, index);
-            if let Err(error) = self.disk.remove(&path) {
+        old.retain(|file| {
+            let path = self.path(group, file.index);
+            let removed = self.disk.remove(&path).inspect_err(|error| {
                 tracing::warn!(%error, path = %path.display(), "an old snapshot stays");
-            }
-        }
+            });
+            removed.is_ok()
+        });
         if let Some(noting) = &self.noting {
             noting.only(group, &left);
         }
+        old
     }
 
     fn path(&self, group: GroupId, index: u64) -> PathBuf {

@@ -61,6 +61,15 @@ impl DiskFile for Opened {
         lock(&self.shared).uncached += 1;
     }
 
+    /// Durable at once, and whether it has a name or not: whoever does this too early loses the file.
+    fn free_in_steps(&self) -> io::Result<()> {
+        let mut state = self.state()?;
+        state.freed += 1;
+        self.inode.content().set_len(0);
+        self.inode.content().sync();
+        Ok(())
+    }
+
     fn length(&self) -> io::Result<u64> {
         let _state = self.state()?;
         Ok(self.inode.content().written().length())

@@ -79,6 +79,11 @@ impl SnapshotFile {
         beside.expect("nobody panics holding a snapshot's place")
     }
 
+    /// Its file, unless somebody else holds this snapshot too.
+    pub(super) fn into_file(self) -> Option<Arc<dyn DiskFile>> {
+        Arc::into_inner(self.inner).map(|inner| inner.file)
+    }
+
     /// The checksum that stands for all of it.
     #[must_use]
     pub fn checksum(&self) -> u32 {

@@ -87,6 +87,21 @@ fn the_newest_two_are_kept_and_any_held_is_readable() {
 }
 
 #[test]
+fn an_old_one_is_freed_in_steps_and_no_loss_of_power_brings_it_back_cut() {
+    for seed in 0..20 {
+        let disk = MemoryDisk::new();
+        let snapshots = open(&disk).expect("opens");
+        for index in 1..=4 {
+            put(&snapshots, index, 30_000).expect("writes");
+            assert_eq!(disk.freed(), index.saturating_sub(2));
+        }
+        disk.power_cut(&Seeded::new(seed));
+        let again = open(&disk).expect("opens");
+        assert_eq!((again.damaged(), again.older(GROUP)), (vec![], Some(3)));
+    }
+}
+
+#[test]
 fn what_is_not_finished_is_removed_and_what_is_too_large_refused() {
     let disk = MemoryDisk::new();
     let snapshots = open(&disk).expect("opens");

@@ -134,7 +134,8 @@ impl SnapshotWriter {
     pub fn finish(self) -> io::Result<SnapshotFile> {
         let (snapshots, group) = (self.snapshots.clone(), self.group);
         let (file, beside) = self.seal()?;
-        snapshots.keep(group, &file, beside)?;
+        let removed = snapshots.keep(group, &file, beside)?;
+        snapshots.free(removed);
         Ok(file)
     }
 

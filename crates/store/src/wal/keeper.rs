@@ -18,7 +18,11 @@ use std::{
 
 use halley_env::{Disk, DiskFile, Spawn, Worker, is_full, is_out_of_descriptors};
 
-use super::{segment, shared::Shared};
+use super::{
+    segment,
+    shared::{Files, Shared},
+};
+use crate::removed;
 
 /// The next segment is ready after so many steps.
 const STEPS: u64 = 8;
@@ -38,12 +42,15 @@ pub(super) struct Desk {
     segment_bytes: u64,
     /// Held while a segment is being made: whoever needs it then waits for that instead of making another.
     spare: Mutex<Spare>,
-    remove: Mutex<VecDeque<u64>>,
+    remove: Mutex<VecDeque<Unneeded>>,
     /// A segment that will hardly be read.
     old: Mutex<Option<Arc<dyn DiskFile>>>,
     /// Something is left to be done later: the rest of a segment, or what there was no descriptor for.
     undone: AtomicBool,
 }
+
+/// A segment that is to be removed: its number, and its file unless that was closed for want of descriptors.
+type Unneeded = (u64, Option<Arc<dyn DiskFile>>);
 
 #[derive(Debug, Default)]
 struct Spare {
@@ -108,9 +115,10 @@ impl Keeper {
     }
 
     /// Asks for these segments, the oldest first, to be removed.
-    pub(super) fn remove(&self, numbers: Vec<u64>) {
-        if !numbers.is_empty() {
-            self.desk.remove().extend(numbers);
+    pub(super) fn remove(&self, files: Files) {
+        if !files.is_empty() {
+            let unneeded = files.into_iter().map(|(number, file)| (number, Some(file)));
+            self.desk.remove().extend(unneeded);
             self.worker.wake();
         }
     }
@@ -168,8 +176,10 @@ impl Desk {
             .expect("putting a file there does not panic")
     }
 
-    fn remove(&self) -> MutexGuard<'_, VecDeque<u64>> {
-        self.remove.lock().expect("pushing a number does not panic")
+    fn remove(&self) -> MutexGuard<'_, VecDeque<Unneeded>> {
+        self.remove
+            .lock()
+            .expect("pushing a segment does not panic")
     }
 
     /// # Errors
@@ -247,19 +257,24 @@ impl Desk {
 
     fn remove_old(&self) -> io::Result<()> {
         loop {
-            let Some(number) = self.remove().front().copied() else {
+            let Some((number, file)) = self.remove().pop_front() else {
                 return Ok(());
             };
             let path = segment::path(&self.directory, number);
             match segment::remove(&*self.disk, &self.directory, &path) {
                 Err(error) if is_out_of_descriptors(&error) => {
                     tracing::warn!(%error, number, "a segment of the log is removed later");
+                    self.remove().push_front((number, None));
                     self.undone.store(true, Ordering::Release);
                     return Ok(());
                 }
                 removed => removed?,
             }
-            self.remove().pop_front();
+            file.into_iter().for_each(removed::close);
+            // The newest segment may be full before all of them are gone.
+            if !self.remove().is_empty() {
+                self.make_ready()?;
+            }
         }
     }
 }

@@ -21,6 +21,9 @@ use super::{
     live::Live,
 };
 
+/// Open segments by their numbers.
+pub(super) type Files = BTreeMap<u64, Arc<dyn DiskFile>>;
+
 /// What was handed in and waits to be written.
 pub(super) struct Op {
     pub(super) group: GroupId,
@@ -53,7 +56,7 @@ pub(super) struct State {
     pub(super) live: BTreeMap<GroupId, Live>,
     pub(super) index: Index,
     /// Every segment that is not to be removed.
-    pub(super) files: BTreeMap<u64, Arc<dyn DiskFile>>,
+    pub(super) files: Files,
     queue: VecDeque<Op>,
     riders: BTreeMap<(GroupId, Slot), Bytes>,
     /// Whether a lot has been taken that is not durable yet.
@@ -92,7 +95,7 @@ fn closed() -> io::Error {
 impl Shared {
     pub(super) fn new(
         index: Index,
-        files: BTreeMap<u64, Arc<dyn DiskFile>>,
+        files: Files,
         cache_bytes: usize,
         failed: Box<dyn Fn(&io::Error) + Send + Sync>,
     ) -> Self {
@@ -202,7 +205,7 @@ impl Shared {
     }
 
     /// Puts changes that are durable into the index. The segments that nobody needs any more, oldest first.
-    pub(super) fn durable(&self, changes: impl Iterator<Item = (GroupId, Change)>) -> Vec<u64> {
+    pub(super) fn durable(&self, changes: impl Iterator<Item = (GroupId, Change)>) -> Files {
         let mut state = self.state();
         for (group, change) in changes {
             let changed = state.index.change(group, change);
@@ -296,13 +299,12 @@ impl State {
         }
     }
 
-    /// Forgets the segments that no entry needs; their numbers, oldest first.
-    pub(super) fn let_go(&mut self) -> Vec<u64> {
+    /// Forgets the segments that no entry needs, and gives them.
+    pub(super) fn let_go(&mut self) -> Files {
         let newest = self.files.keys().next_back().copied().unwrap_or(0);
         let needed = self.index.oldest_segment().unwrap_or(newest).min(newest);
         let kept = self.files.split_off(&needed);
-        let gone = std::mem::replace(&mut self.files, kept);
-        gone.into_keys().collect()
+        std::mem::replace(&mut self.files, kept)
     }
 }
 

@@ -163,3 +163,18 @@ async fn all_but_the_newest_segments_leave_the_systems_memory_and_can_be_read() 
     }
     assert_eq!(all(&wal, A), entries(A, 0..8, ENTRY));
 }
+
+#[tokio::test]
+async fn old_segments_are_freed_in_steps_unless_they_are_being_read() {
+    const ENTRY: usize = 40 * 1024;
+    let (disk, place) = Place::memory(64 * 1024);
+    let wal = place.open();
+    for index in 0..8 {
+        put(&wal, A, index..index + 1, ENTRY).await;
+    }
+    let being_read = Arc::clone(&wal.inner.shared.state().files[&2]);
+    purge(&wal, A, 4, "five segments").await;
+    tokio::task::yield_now().await;
+    assert_eq!((disk.freed(), being_read.length().unwrap()), (4, 64 * 1024));
+    assert_eq!(all(&wal, A), entries(A, 5..8, ENTRY));
+}
