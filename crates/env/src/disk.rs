@@ -36,11 +36,11 @@ pub trait DiskFile: Debug + Send + Sync {
     }
     /// Says that what is durable of it will hardly be read: the system may have the memory back in which it keeps that.
     fn uncache(&self) {}
-    /// Takes the space for the file's first `length` bytes without writing them; `false` where the file system cannot.
+    /// Takes the space for `length` bytes from `offset` on without writing them; `false` where the file system cannot.
     ///
     /// # Errors
     /// What the operating system says; part of the space may be taken.
-    fn reserve(&self, _length: u64) -> io::Result<bool> {
+    fn reserve(&self, _offset: u64, _length: u64) -> io::Result<bool> {
         Ok(false)
     }
     /// Frees the space of a file in small steps: closing it would free all at once, and hold up the syncs of other files. Only for

@@ -23,6 +23,8 @@ const MODE: u32 = 0o7777;
 /// Bytes of one write. Linux caches a file in units as large as the writes that made it, and each later sync looks at all blocks
 /// of a unit of which it writes one.
 const WRITE_BYTES: usize = 128 * 1024;
+/// The unit in which the space of a file is told.
+const BLOCK_BYTES: u64 = 512;
 
 /// The machine's file system.
 #[derive(Clone, Copy, Debug)]
@@ -56,9 +58,9 @@ const REST: u32 = 3;
 /// At most for so long.
 const REST_MAX: Duration = Duration::from_millis(250);
 /// Bytes of a removed file that are freed at a time.
-const FREED_BYTES: u64 = 2 * 1024 * 1024;
-/// A file has so long for each of its steps, and then the rest goes at once: space must come back as fast as it is filled.
-const FREED_WITHIN: Duration = Duration::from_millis(20);
+const FREED_BYTES: u64 = 1024 * 1024;
+/// A file has so long for each of its steps, and then the rest goes at once: where syncs are slow, its space would come back late.
+const FREED_WITHIN: Duration = Duration::from_millis(10);
 
 /// An open file that knows its name.
 #[derive(Debug)]
@@ -112,8 +114,16 @@ impl DiskFile for Named {
         let _only_advice = rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::DontNeed);
     }
 
-    fn reserve(&self, length: u64) -> io::Result<bool> {
-        reserve(&self.file, length).map_err(about(&self.path))
+    fn reserve(&self, offset: u64, length: u64) -> io::Result<bool> {
+        let before = self.length()?;
+        reserve(&self.file, offset, length).map_err(about(&self.path))?;
+        // Some file systems, as ZFS, agree and take no space.
+        let found = self.file.metadata().map_err(about(&self.path))?;
+        let is_taken = found.len().min(found.blocks() * BLOCK_BYTES) >= offset + length;
+        if !is_taken {
+            self.set_len(before)?;
+        }
+        Ok(is_taken)
     }
 
     #[allow(clippy::disallowed_methods, reason = "it times the real disk")]
@@ -148,11 +158,11 @@ fn shorten(file: &dyn DiskFile, length: u64, passed: impl Fn() -> Duration) -> i
     Ok(())
 }
 
-/// Reserves `bytes` for a file; `false` where the file system cannot.
-fn reserve(file: &File, bytes: u64) -> io::Result<bool> {
-    match rustix::fs::fallocate(file, FallocateFlags::empty(), 0, bytes) {
-        Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS) => Ok(false),
-        reserved => Ok(reserved.map(|()| true)?),
+/// Reserves `bytes` for a file from `offset` on; where the file system cannot, nothing is known.
+fn reserve(file: &File, offset: u64, bytes: u64) -> io::Result<()> {
+    match rustix::fs::fallocate(file, FallocateFlags::empty(), offset, bytes) {
+        Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS) => Ok(()),
+        reserved => Ok(reserved?),
     }
 }
 
@@ -221,9 +231,9 @@ impl Disk for SystemDisk {
         let mut options = OpenOptions::new();
         options.write(true).create(true).truncate(true);
         let file = opened(|| options.open(path)).map_err(about(path))?;
-        let reserved = reserve(&file, bytes).map_err(about(path));
+        let reserved = reserve(&file, 0, bytes).map_err(about(path));
         self.remove(path)?;
-        reserved.map(drop)
+        reserved
     }
 
     fn create_private_dir(&self, directory: &Path) -> io::Result<()> {
@@ -320,11 +330,10 @@ mod tests {
         let path = directory.join("a");
         let file = SystemDisk.open(&path).expect("opens");
         file.write_at(b"halley", 0).expect("writes");
-        let length = if file.reserve(100_000).expect("room") {
-            100_000
-        } else {
-            6
-        };
+        let is_taken = file.reserve(6, 99_994).expect("room");
+        // A quota is ruled out only on common local file systems, which can reserve.
+        assert!(is_taken || SystemDisk.may_have_quota(&directory));
+        let length = if is_taken { 100_000 } else { 6 };
         let content = std::fs::read(path).expect("reads");
         assert_eq!((&content[..6], content.len()), (&b"halley"[..], length));
         std::fs::remove_dir_all(directory).expect("cleans up");
@@ -335,7 +344,7 @@ mod tests {
         let directory = scratch("freed");
         let paths = ["a", "backup"].map(|name| directory.join(name));
         let file = SystemDisk.open(&paths[0]).expect("opens");
-        let whole = 50 * FREED_BYTES;
+        let whole = 500 * FREED_BYTES;
         file.set_len(whole).expect("grows");
         std::fs::hard_link(&paths[0], &paths[1]).expect("links");
         for path in paths {
@@ -351,7 +360,7 @@ mod tests {
     #[test]
     fn a_file_is_shortened_step_by_step_unless_the_disk_is_slow() {
         // What a sync takes, and how many of the file's eight steps are left in the end.
-        for (sync_ms, left) in [(0, 1), (20, 1), (50, 4), (300, 7)] {
+        for (sync_ms, left) in [(0, 1), (10, 1), (25, 4), (300, 7)] {
             let disk = crate::MemoryDisk::new();
             let file = disk.open("/a".as_ref()).expect("opens");
             file.set_len(7 * FREED_BYTES + 1).expect("grows");

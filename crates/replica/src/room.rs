@@ -346,12 +346,12 @@ impl DataRoom {
     /// would else write them all back at once, and the log would wait for that.
     fn put_ballast(&mut self, path: &Path, wanted: u64) -> io::Result<()> {
         let file = self.disk.open(path)?;
-        let step = wanted.min(self.ballast + BALLAST_RESERVED_BYTES);
-        if file.reserve(step)? {
-            self.ballast = step;
+        let length = (wanted - self.ballast).min(BALLAST_RESERVED_BYTES);
+        if file.reserve(self.ballast, length)? {
+            self.ballast += length;
             return Ok(());
         }
-        let length = (wanted - self.ballast).min(BALLAST_WRITTEN_BYTES);
+        let length = length.min(BALLAST_WRITTEN_BYTES);
         let zeros = vec![0; usize::try_from(length).expect("a step is small")];
         file.write_at(&zeros, self.ballast)?;
         file.sync_data()?;
@@ -405,7 +405,7 @@ mod tests {
         let opened = DataRoom::open(Arc::new(SystemDisk), &data, DiskBounds::default());
         let ((mut room, _lock), path) = (opened.expect("opens"), data.join(BALLAST));
         let file = SystemDisk.open(&path).expect("opens");
-        let step = match file.reserve(1).expect("room") {
+        let step = match file.reserve(0, 1).expect("room") {
             true => BALLAST_RESERVED_BYTES,
             false => BALLAST_WRITTEN_BYTES,
         };

@@ -26,7 +26,7 @@ use halley_env::Disk;
 
 use self::{beside::Beside, layout::Unread};
 pub use self::{file::SnapshotFile, writer::SnapshotWriter};
-use crate::{GroupId, catalogue::Noting, record::directory, removed};
+use crate::{GroupId, catalogue::Noting, record::directory};
 
 /// How many of a group are kept: one, and one to fall back to.
 const KEPT: usize = 2;
@@ -222,7 +222,7 @@ impl Snapshots {
         beside.map_or(Ok(()), |beside| self.keep(group, file, beside).map(drop))
     }
 
-    /// Gives a finished and synced file its name and its place in the list; those that were removed for it.
+    /// Gives a finished and synced file its name and its place in the list; those that were durably removed for it.
     fn keep(
         &self,
         group: GroupId,
@@ -239,7 +239,11 @@ impl Snapshots {
         if let Some(noting) = &self.noting {
             noting.kept(group, file);
         }
-        Ok(self.prune(group))
+        let removed = self.prune(group);
+        if !removed.is_empty() {
+            self.sync_names()?;
+        }
+        Ok(removed)
     }
 
     fn sync_names(&self) -> io::Result<()> {
@@ -248,18 +252,6 @@ impl Snapshots {
             return Ok(());
         }
         self.disk.sync_dir(&self.directory)
-    }
-
-    /// Frees the space of snapshots that were removed, once no loss of power can bring them back.
-    fn free(&self, files: Vec<SnapshotFile>) {
-        if files.is_empty() {
-            return;
-        }
-        if let Err(error) = self.sync_names() {
-            return tracing::warn!(%error, "the removal of an old snapshot is not durable yet");
-        }
-        let files = files.into_iter().filter_map(SnapshotFile::into_file);
-        files.for_each(removed::close);
     }
 
     /// Removes all whole snapshots of `group`; damaged ones stay.

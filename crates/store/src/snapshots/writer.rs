@@ -19,7 +19,7 @@ use super::{
     file::SnapshotFile,
     layout::{self, CHUNK_BYTES, Layout},
 };
-use crate::GroupId;
+use crate::{GroupId, removed};
 
 /// A snapshot being written. Dropping it removes what was written.
 #[derive(Debug)]
@@ -130,12 +130,13 @@ impl SnapshotWriter {
     /// newest two are then removed.
     ///
     /// # Errors
-    /// What the operating system says; nothing has changed then.
+    /// What the operating system says; the one that was the newest is still there then.
     pub fn finish(self) -> io::Result<SnapshotFile> {
         let (snapshots, group) = (self.snapshots.clone(), self.group);
         let (file, beside) = self.seal()?;
-        let removed = snapshots.keep(group, &file, beside)?;
-        snapshots.free(removed);
+        let old = snapshots.keep(group, &file, beside)?.into_iter();
+        old.filter_map(SnapshotFile::into_file)
+            .for_each(removed::close);
         Ok(file)
     }
 

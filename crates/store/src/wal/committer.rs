@@ -22,8 +22,6 @@ use super::{
 const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// A buffer longer than this is given back after use, in bytes.
 const BUFFER_KEPT_MAX: usize = 2 * BATCH_BYTES_MAX;
-/// While a segment is filled, the keeper is asked so many times to go on with what is left to be done.
-const TURNS: u64 = 16;
 /// So many full segments stay in the system's memory, for followers that lag. Older ones are read at a start, or never.
 const CACHED_SEGMENTS: u64 = 2;
 
@@ -205,10 +203,7 @@ impl Committer {
             let gone = self.shared.durable(self.batch.changes.drain(..));
             if let Some(keeper) = &self.keeper {
                 keeper.remove(gone);
-                let part = (self.tail.length / TURNS).max(1);
-                if at.offset / part != self.tail.end.offset / part {
-                    keeper.go_on();
-                }
+                keeper.go_on(self.tail.end.offset, self.tail.length);
             }
         }
         self.batch.reset();

@@ -12,7 +12,7 @@ use std::{
     path::PathBuf,
     sync::{
         Arc, Mutex, MutexGuard,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -24,8 +24,12 @@ use super::{
 };
 use crate::removed;
 
-/// The next segment is ready after so many steps.
-const STEPS: u64 = 8;
+/// The next segment is ready after so many steps, one for each of the newest one's [`PARTS`] that is begun.
+const STEPS: u64 = 32;
+/// More than the steps, so that the next one is ready early.
+const PARTS: u64 = STEPS * 4 / 3;
+/// Where the log is ahead, so many steps are written at once.
+const STEPS_JOINED_MAX: u64 = STEPS / 8;
 
 /// The keeper and the duty to end it.
 #[derive(Debug)]
@@ -47,9 +51,11 @@ pub(super) struct Desk {
     old: Mutex<Option<Arc<dyn DiskFile>>>,
     /// Something is left to be done later: the rest of a segment, or what there was no descriptor for.
     undone: AtomicBool,
+    /// How many parts of the newest segment are filled.
+    filled: AtomicU64,
 }
 
-/// A segment that is to be removed: its number, and its file unless that was closed for want of descriptors.
+/// A segment that is to be removed: its number, and its file where that is to be freed in steps.
 type Unneeded = (u64, Option<Arc<dyn DiskFile>>);
 
 #[derive(Debug, Default)]
@@ -87,6 +93,7 @@ impl Keeper {
             remove: Mutex::default(),
             old: Mutex::default(),
             undone: AtomicBool::new(false),
+            filled: AtomicU64::new(0),
         });
         let mine = Arc::clone(&desk);
         let step = move || {
@@ -95,7 +102,7 @@ impl Keeper {
             }
             let old = mine.old().take();
             old.into_iter().for_each(|old| old.uncache());
-            if let Err(error) = mine.make_ready().and_then(|()| mine.remove_old()) {
+            if let Err(error) = mine.make_ready().and_then(|()| mine.remove_old(&shared)) {
                 shared.fail(&error);
             }
         };
@@ -105,6 +112,7 @@ impl Keeper {
 
     /// Asks for the segment `number` to be made ready.
     pub(super) fn want(&self, number: u64) {
+        self.desk.filled.store(0, Ordering::Release);
         self.desk.spare().wanted = Some(number);
         self.worker.wake();
     }
@@ -117,15 +125,19 @@ impl Keeper {
     /// Asks for these segments, the oldest first, to be removed.
     pub(super) fn remove(&self, files: Files) {
         if !files.is_empty() {
+            // Those that are left from before go at once, so that removing keeps up with writing.
+            self.desk.close_unneeded();
             let unneeded = files.into_iter().map(|(number, file)| (number, Some(file)));
             self.desk.remove().extend(unneeded);
             self.worker.wake();
         }
     }
 
-    /// Asks for the next step of what is left to be done; nothing happens where all was done.
-    pub(super) fn go_on(&self) {
-        if self.desk.undone.swap(false, Ordering::AcqRel) {
+    /// The newest segment has `written` of its `length`. With each part of it the keeper goes on with what is left to be done.
+    pub(super) fn go_on(&self, written: u64, length: u64) {
+        let filled = written * PARTS / length;
+        let is_further = self.desk.filled.swap(filled, Ordering::AcqRel) != filled;
+        if is_further && self.desk.undone.swap(false, Ordering::AcqRel) {
             self.worker.wake();
         }
     }
@@ -210,16 +222,22 @@ impl Desk {
         Ok(())
     }
 
-    /// Does a step of making the segment `number`.
+    /// Does the steps of making the segment `number` that are due.
     fn make(&self, spare: &mut Spare, number: u64) -> io::Result<()> {
         let mut making = match spare.making.take() {
             Some(making) if making.number == number => making,
             _ => self.begin(spare, number)?,
         };
-        let step = (self.segment_bytes / STEPS).max(1);
-        let end = self.segment_bytes.min(making.length + step);
-        segment::fill(&*making.file, making.length, end)?;
-        making.length = end;
+        let step = self.segment_bytes.div_ceil(STEPS);
+        let due = || ((self.filled.load(Ordering::Acquire) + 1) * step).min(self.segment_bytes);
+        loop {
+            let end = due().min(making.length + step * STEPS_JOINED_MAX);
+            if end <= making.length {
+                break;
+            }
+            segment::fill(&*making.file, making.length, end)?;
+            making.length = end;
+        }
         if making.length < self.segment_bytes {
             spare.making = Some(making);
             self.undone.store(true, Ordering::Release);
@@ -255,7 +273,12 @@ impl Desk {
         Ok(())
     }
 
-    fn remove_old(&self) -> io::Result<()> {
+    /// Closes the segments that wait for their removal. That is quick, since they have their names.
+    fn close_unneeded(&self) {
+        self.remove().iter_mut().for_each(|(_, file)| *file = None);
+    }
+
+    fn remove_old(&self, shared: &Shared) -> io::Result<()> {
         loop {
             let Some((number, file)) = self.remove().pop_front() else {
                 return Ok(());
@@ -265,14 +288,15 @@ impl Desk {
                 Err(error) if is_out_of_descriptors(&error) => {
                     tracing::warn!(%error, number, "a segment of the log is removed later");
                     self.remove().push_front((number, None));
+                    self.close_unneeded();
                     self.undone.store(true, Ordering::Release);
                     return Ok(());
                 }
                 removed => removed?,
             }
-            file.into_iter().for_each(removed::close);
-            // The newest segment may be full before all of them are gone.
-            if !self.remove().is_empty() {
+            if let Some(file) = file.filter(|_| !shared.is_ended()) {
+                removed::close(file);
+                // The newest segment may be full before all of them are gone.
                 self.make_ready()?;
             }
         }

@@ -178,3 +178,40 @@ async fn old_segments_are_freed_in_steps_unless_they_are_being_read() {
     assert_eq!((disk.freed(), being_read.length().unwrap()), (4, 64 * 1024));
     assert_eq!(all(&wal, A), entries(A, 5..8, ENTRY));
 }
+
+#[tokio::test]
+async fn the_next_segment_keeps_just_ahead_of_the_log_whatever_its_frames() {
+    const SEGMENT: u64 = 1024 * 1024;
+    for entry in [SEGMENT / 100, SEGMENT / 5] {
+        let (disk, place) = Place::memory(SEGMENT);
+        let wal = place.open();
+        for count in 1..=SEGMENT * 9 / 10 / entry {
+            put(&wal, A, count - 1..count, entry as usize).await;
+            tokio::task::yield_now().await;
+            let (_, next) = disk.files().pop().unwrap();
+            let least = (count * entry * 13 / 10).min(SEGMENT);
+            assert!(
+                (least..least + SEGMENT / 16).contains(&next),
+                "{count} of {entry}: {next}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn old_segments_that_found_no_descriptor_are_removed_later_and_at_once() {
+    let (disk, place) = Place::memory(64 * 1024);
+    let wal = place.open();
+    for index in 0..8 {
+        put(&wal, A, index..index + 1, 40 * 1024).await;
+    }
+    tokio::task::yield_now().await;
+    let before = place.segments();
+    disk.run_out_of_descriptors(true);
+    purge(&wal, A, 4, "five segments").await;
+    tokio::task::yield_now().await;
+    disk.run_out_of_descriptors(false);
+    put(&wal, A, 8..9, 4 * 1024).await;
+    tokio::task::yield_now().await;
+    assert_eq!((&place.segments()[..], disk.freed()), (&before[5..], 0));
+}
