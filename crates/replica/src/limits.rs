@@ -86,7 +86,7 @@ const _: () = assert!(UNWRITTEN_BYTES_MAX > PROPOSALS_BYTES_MAX);
 pub(crate) const ASK_MAX: Duration = Duration::from_secs(2);
 /// How long to wait before asking again where nobody answered.
 pub(crate) const ASK_AGAIN: Duration = Duration::from_millis(100);
-/// How often nodes whose address is not known for certain are looked for.
+/// How often nodes whose address is not known for certain are looked for; without a majority, each [`KEEP_EVERY`].
 pub(crate) const FIND_EVERY: Duration = Duration::from_secs(1);
 /// How long an address is not asked again at which this node itself has answered.
 pub(crate) const OWN_FOR: Duration = Duration::from_secs(600);
@@ -127,8 +127,11 @@ pub(crate) const TICK_EVERY: Duration = Duration::from_secs(1);
 /// Commands go on waiting at a leader that was heard within this, or has heard its majority; and how often that is looked at.
 pub(crate) const LEADER_SILENT_MAX: Duration = Duration::from_millis(1_500);
 pub(crate) const LEADER_LOOKED_AT_EVERY: Duration = Duration::from_millis(500);
-/// How long a packet waits for those before it to go to the leader.
+/// How long a packet waits for the first of those before it to go to the leader.
 pub(crate) const TURN_AWAITED_MAX: Duration = Duration::from_millis(100);
+/// How long a packet pauses before others may end its pause.
+pub(crate) const TURN_PAUSE_MIN: Duration = Duration::from_millis(40);
+const _: () = assert!(TURN_PAUSE_MIN.as_millis() * 2 < TURN_AWAITED_MAX.as_millis());
 /// Bytes of commands sent to another node and not yet answered.
 pub(crate) const SUBMITTED_BYTES_MAX: u64 = 2 * PROPOSALS_BYTES_MAX;
 /// How often a node looks whether the process of a leader has ended whose streams did, and how many times.

@@ -33,7 +33,7 @@ use crate::{
 };
 use returning::Returning;
 
-/// What became of a packet at this node.
+/// What became of a packet at one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     /// The shard answered each of its commands.
@@ -42,6 +42,8 @@ pub(crate) enum Outcome {
     Failed(LogError),
     /// It has no answer.
     Unanswered(Unanswered),
+    /// It did not get there.
+    NotSent,
 }
 
 /// The commands of one shard that wait at this node.

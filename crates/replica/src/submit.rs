@@ -18,13 +18,11 @@ use futures_util::{
     stream::{self, BoxStream},
 };
 use halley_env::{Env, Task};
-use halley_log::LogError;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
     PeerError,
     asker::Asker,
-    group::Unanswered,
     identity::NodeId,
     packer::Outcome,
     packet::{Packet, Size},
@@ -90,14 +88,14 @@ impl Submitter {
     /// stored.
     ///
     /// # Errors
-    /// Why nothing was sent; `None` when nothing can be sent there.
+    /// Why nothing was sent.
     pub(crate) fn send(
         &self,
         to: NodeId,
         group: u16,
         packet: Packet,
-    ) -> Result<oneshot::Receiver<Outcome>, Option<LogError>> {
-        let address = self.asker.address(to).ok_or(None)?;
+    ) -> Result<oneshot::Receiver<Outcome>, Outcome> {
+        let address = self.asker.address(to).ok_or(Outcome::NotSent)?;
         let mut lanes = self
             .lanes
             .lock()
@@ -112,9 +110,9 @@ impl Submitter {
         let (first, outcome) = {
             let mut waiting = awaited(&lane.waiting);
             if waiting.ended {
-                return Err(None);
+                return Err(Outcome::NotSent);
             }
-            waiting.add(&packet)?
+            waiting.add(&packet).map_err(Outcome::Failed)?
         };
         // A reader that has ended closes what is awaited.
         let _ended = lane.up.send(Sending {
@@ -197,9 +195,7 @@ async fn read(
     let left = awaited(&waiting).end();
     if never_sent {
         for sent in left {
-            let _gone = sent
-                .answer
-                .send(Outcome::Unanswered(Unanswered::Elsewhere(None)));
+            let _gone = sent.answer.send(Outcome::NotSent);
         }
     }
 }

@@ -12,7 +12,10 @@ use std::{
 use halley_env::Clock;
 use tokio::sync::oneshot;
 
-use crate::identity::NodeId;
+use crate::{
+    identity::NodeId,
+    limits::{TURN_AWAITED_MAX, TURN_PAUSE_MIN},
+};
 
 /// Of one shard.
 #[derive(Default)]
@@ -26,18 +29,34 @@ struct State {
     leader: Option<NodeId>,
     /// Where each unanswered packet was sent last.
     sent_to: BTreeMap<u64, Option<NodeId>>,
-    /// Those that have yet to go to `leader`. One that waits is woken by dropping its sender.
+    /// Those that have yet to go to `leader`. One that waits or pauses is woken by dropping its sender.
     due: BTreeMap<u64, Option<oneshot::Sender<()>>>,
+    /// How often the first of these has gone.
+    gone: u64,
 }
 
 impl State {
     /// Nobody waits for the packet of this `number` any more.
     fn pass(&mut self, number: u64) {
-        if self.due.remove(&number).is_some()
-            && let Some(mut next) = self.due.first_entry()
-        {
-            next.insert(None);
+        if self.due.remove(&number).is_some() && self.due.range(..number).next().is_none() {
+            self.gone += 1;
+            self.wake_first();
         }
+    }
+
+    /// Wakes the first that is due; how many have gone before it.
+    fn wake_first(&mut self) -> u64 {
+        if let Some(mut first) = self.due.first_entry() {
+            first.insert(None);
+        }
+        self.gone
+    }
+
+    /// The packet of this `number` is due, and woken by what is returned.
+    fn await_turn(&mut self, number: u64) -> oneshot::Receiver<()> {
+        let (wake, woken) = oneshot::channel();
+        self.due.insert(number, Some(wake));
+        woken
     }
 }
 
@@ -45,6 +64,8 @@ impl State {
 pub(crate) struct Turn<'a> {
     turns: &'a Turns,
     number: u64,
+    /// Since its last pause.
+    has_arrived: bool,
 }
 
 impl Turns {
@@ -61,13 +82,14 @@ impl Turns {
         Turn {
             turns: self,
             number,
+            has_arrived: false,
         }
     }
 }
 
 impl Turn<'_> {
-    /// Completes once all before it have gone to `leader`, with how long that took. After `longest` all go on in any order: the
-    /// packets of a client that reads no answers stand still.
+    /// Completes once all before it have gone to `leader`, or after `longest`, with how long that took. Where the first of them
+    /// does not go for [`TURN_AWAITED_MAX`], all go on in any order: the packets of a client that reads no answers stand still.
     pub(crate) async fn wait(
         &self,
         leader: NodeId,
@@ -78,10 +100,21 @@ impl Turn<'_> {
             return Duration::ZERO;
         };
         let began = clock.monotonic();
+        let watching = async {
+            loop {
+                let gone = self.turns.state().wake_first();
+                clock.sleep(TURN_AWAITED_MAX.min(longest)).await;
+                let mut state = self.turns.state();
+                if state.gone == gone {
+                    return state.due.clear();
+                }
+            }
+        };
         tokio::select! {
             biased;
             _ = woken => {}
-            () = clock.sleep(longest) => self.turns.state().due.clear(),
+            () = watching => {}
+            () = clock.sleep(longest) => {}
         }
         clock.monotonic().saturating_sub(began)
     }
@@ -94,9 +127,26 @@ impl Turn<'_> {
             state.due = elsewhere.map(|(number, _)| (*number, None)).collect();
         }
         state.due.range(..self.number).next()?;
-        let (wake, woken) = oneshot::channel();
-        state.due.insert(self.number, Some(wake));
-        Some(woken)
+        Some(state.await_turn(self.number))
+    }
+
+    /// For a packet that pauses: completes when it should go on, because the one before it has or another waits for it. Never
+    /// where it has reached a node since its last pause: sending that one more often would fill the lines.
+    pub(crate) fn is_called(&mut self, clock: &dyn Clock) -> impl Future<Output = ()> {
+        let has_arrived = std::mem::take(&mut self.has_arrived);
+        async move {
+            if has_arrived {
+                return std::future::pending().await;
+            }
+            let woken = self.turns.state().await_turn(self.number);
+            clock.sleep(TURN_PAUSE_MIN).await;
+            let _dropped = woken.await;
+        }
+    }
+
+    /// The packet has reached a node, or may have.
+    pub(crate) const fn note_arrived(&mut self) {
+        self.has_arrived = true;
     }
 
     /// The packet has gone `to` this node, or could not.
@@ -129,7 +179,7 @@ mod tests {
 
     use super::*;
 
-    const LONGEST: Duration = Duration::from_millis(100);
+    const LONGEST: Duration = Duration::from_secs(2);
 
     /// Has all of these go to `leader`, asking in the order given: in which they went, and the longest wait.
     async fn send(turns: &[&Turn<'_>], leader: u64) -> (Vec<u64>, Duration) {
@@ -168,10 +218,27 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn only_a_packet_that_reached_nobody_ends_its_pause_for_one_behind_it() {
+        for (has_arrived, waited) in [(false, TURN_PAUSE_MIN), (true, TURN_AWAITED_MAX)] {
+            let (turns, clock) = (Turns::default(), SystemClock::new());
+            let [mut first, second] = [(); 2].map(|()| turns.take());
+            send(&[&first], 1).await;
+            first.note_returned();
+            first.has_arrived = has_arrived;
+            let pausing = async {
+                let _over = tokio::time::timeout(LONGEST, first.is_called(&clock)).await;
+                send(&[&first], 1).await;
+            };
+            let ((), sent) = tokio::join!(biased; pausing, async { send(&[&second], 1).await });
+            assert_eq!(sent.1, waited);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn those_that_stand_still_are_waited_for_once() {
         let turns = Turns::default();
         let [_still, second, _still_too, fourth] = [(); 4].map(|()| turns.take());
-        assert_eq!(send(&[&second, &fourth], 1).await.1, LONGEST);
+        assert_eq!(send(&[&second, &fourth], 1).await.1, TURN_AWAITED_MAX);
         assert_eq!(send(&[&turns.take()], 1).await.1, Duration::ZERO);
     }
 }

@@ -219,17 +219,36 @@ async fn a_replica_that_cannot_sync_the_next_leaders_vote_forwards_to_it() {
 
 #[tokio::test(start_paused = true)]
 async fn a_backlog_keeps_its_order_where_its_connection_breaks() {
-    let cluster = Cluster::three(132).await;
-    let leader = cluster.leader().await;
-    let [to, from] = [leader, (leader + 1) % 3].map(|node| cluster.address(node));
-    cluster.net.slow_down(&to, seconds(1));
-    let backlog = tokio::spawn(forward(&cluster, (leader + 1) % 3, numbered(1, 15)));
-    sleep(Duration::from_millis(100)).await;
-    cluster.net.refuse(&from, &to);
-    sleep(Duration::from_millis(1)).await;
-    cluster.net.heal();
-    let results = backlog.await.expect("no panic");
-    assert!(results.iter().all(is_stored), "{results:?}");
+    for ms in [1, 70, 300, 700, 1_200] {
+        let cluster = Cluster::three(132).await;
+        let leader = cluster.leader().await;
+        let [to, from] = [leader, (leader + 1) % 3].map(|node| cluster.address(node));
+        cluster.net.slow_down(&to, seconds(1));
+        let backlog = tokio::spawn(forward(&cluster, (leader + 1) % 3, numbered(1, 15)));
+        sleep(Duration::from_millis(100)).await;
+        cluster.net.refuse(&from, &to);
+        sleep(Duration::from_millis(ms)).await;
+        cluster.net.heal();
+        let results = backlog.await.expect("no panic");
+        assert!(results.iter().all(is_stored), "{ms}: {results:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_was_cut_off_stores_again_soon_after_it_is_reached() {
+    for ms in (6_000..7_000).step_by(200) {
+        let cluster = Cluster::three(135).await;
+        let node = (cluster.leader().await + 1) % 3;
+        for other in [1, 2].map(|after| cluster.address((node + after) % 3)) {
+            cluster.net.cut(&cluster.address(node), &other);
+            cluster.net.cut(&other, &cluster.address(node));
+        }
+        sleep(Duration::from_millis(ms)).await;
+        assert!(!cluster.stores(node).await);
+        cluster.net.heal();
+        sleep(Duration::from_millis(300)).await;
+        assert!(cluster.stores(node).await, "{ms}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

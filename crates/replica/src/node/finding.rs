@@ -85,14 +85,24 @@ impl Node {
         }
         let now = self.env.clock.monotonic();
         self.asker.set_address(greeting.node, &address);
+        let was_missed =
+            self.reach.is_any_alone() && !self.answering_nodes().contains(&greeting.node);
         held(&self.whereabouts).insert(address.clone(), (greeting.node, now));
+        if was_missed {
+            self.reach.returned.notify_one();
+        }
         held(&self.formation).heard(Some(&address), &greeting, now);
     }
 
     /// Keeps knowing where the others are, also after the cluster is formed.
     pub(super) async fn find(self: Arc<Self>) {
         loop {
-            self.env.clock.next(limits::FIND_EVERY).await;
+            // Publishes are refused until a majority is found again.
+            let every = match self.reach.is_any_alone() {
+                true => limits::KEEP_EVERY,
+                false => limits::FIND_EVERY,
+            };
+            self.env.clock.next(every).await;
             if self.meta().is_some() {
                 self.note_addresses();
                 let greeting = held(&self.formation).greeting();

@@ -26,6 +26,8 @@ use crate::{
 pub(crate) struct Reach {
     groups: Mutex<BTreeMap<GroupId, Sight>>,
     changed: Notify,
+    /// A node answers that did not.
+    pub(super) returned: Notify,
     /// Since when people have been told that something is amiss.
     told: Mutex<Option<Duration>>,
 }
@@ -74,6 +76,13 @@ impl Reach {
     /// Whether nothing can be decided in `group`, as far as is known.
     pub(crate) fn is_alone(&self, group: GroupId) -> bool {
         self.sight(group).alone_since.is_some()
+    }
+
+    /// The same of any group.
+    pub(super) fn is_any_alone(&self) -> bool {
+        self.groups()
+            .values()
+            .any(|sight| sight.alone_since.is_some())
     }
 
     /// Whether any group has no majority or no leader.
@@ -131,7 +140,11 @@ impl Node {
             }
             self.count_members(&there);
             self.tell_obstacle(now);
-            self.next_look().await;
+            tokio::select! {
+                biased;
+                () = self.next_look() => {}
+                () = self.reach.returned.notified() => {}
+            }
         }
     }
 

@@ -106,7 +106,7 @@ impl Node {
         let began = clock.monotonic();
         let [mut ends, queued_until] = [deadline, queued].map(|time| began.saturating_add(time));
         let shard = self.formed_shard(id, deadline).await?;
-        let (packet, targets) = ((packet, shard.turns.take()), self.targets(&shard));
+        let (mut turn, targets) = (shard.turns.take(), self.targets(&shard));
         let place = |node: NodeId| targets.iter().position(|it| *it == node).map(Target);
         let mut known = shard.group.likely_leader();
         let first = |known: Option<NodeId>| {
@@ -120,7 +120,9 @@ impl Node {
             match route.action(clock.monotonic()) {
                 Action::Done(result) => return result.map(|reply| vec![Ok(reply)]),
                 Action::SleepUntil(until) => {
-                    known = self.pause(&shard, &route, known, until).await?;
+                    // Nobody is to wait for one that cannot go to the leader.
+                    let turn = (&mut turn, known.is_none_or(|it| place(it).is_some()));
+                    known = self.pause(&shard, &route, turn, known, until).await?;
                     tried.clear();
                     if clock.monotonic() < ends {
                         route.lead(first(known));
@@ -132,9 +134,8 @@ impl Node {
                 }
                 Action::Try { target, patience } => {
                     tried.push(target);
-                    let to = (targets[target.0], known);
-                    let trying = self.try_once(&shard, to, &packet, (patience, queued_until));
-                    let (outcome, end) = trying.await;
+                    let (to, times) = ((targets[target.0], known), (patience, queued_until));
+                    let (outcome, end) = self.try_once(&shard, to, &packet, &mut turn, times).await;
                     let hinted = |node| place(node).filter(|_| self.is_worth_trying(&shard, node));
                     let outcome = match judged(outcome, hinted, &tried) {
                         Break(replies) => {
@@ -176,7 +177,7 @@ impl Node {
             || (!group.hears_of_leaders() && self.answering_nodes().contains(&to))
     }
 
-    /// Waits `until` then, or for another leader than the `known` one; who is known then.
+    /// Waits `until` then, for its `turn`, or for another leader than the `known` one; who is known then.
     ///
     /// # Errors
     /// There is no majority to wait for, and nothing was stored on this `route`.
@@ -184,6 +185,7 @@ impl Node {
         &self,
         shard: &Shard,
         route: &Route,
+        (turn, keeps_turn): (&mut Turn<'_>, bool),
         known: Option<NodeId>,
         until: Duration,
     ) -> Result<Option<NodeId>, LogError> {
@@ -195,35 +197,41 @@ impl Node {
             () = self.reach.is_given_up(shard.group.id(), clock), if !route.may_be_stored() => {
                 Err(LogError::NoMajority { shard: shard.id })
             }
+            () = turn.is_called(clock), if keeps_turn => Ok(known),
             () = clock.sleep(left) => Ok(known),
         }
     }
 
-    /// Tries one node until the attempt is over, or somebody else than it and the one known before is heard to lead: what came
-    /// of it, nothing where nothing was sent.
+    /// Tries one node until the attempt is over, or somebody else than it and the one known before is heard to lead.
     async fn try_once(
         &self,
         shard: &Arc<Shard>,
         (to, known): (NodeId, Option<NodeId>),
-        (packet, turn): &(Packet, Turn<'_>),
+        packet: &Packet,
+        turn: &mut Turn<'_>,
         (mut patience, ends): (Duration, Duration),
-    ) -> (Option<packer::Outcome>, End) {
+    ) -> (packer::Outcome, End) {
         let is_likely = || shard.group.likely_leader() == Some(to);
         if is_likely() {
-            let longest = limits::TURN_AWAITED_MAX.min(patience);
-            let waited = turn.wait(to, self.env.clock.as_ref(), longest).await;
+            let waited = turn.wait(to, self.env.clock.as_ref(), patience).await;
             patience = patience.saturating_sub(waited);
-            if patience.is_zero() || !is_likely() {
-                return (None, End::Time);
+            if patience.is_zero()
+                || !is_likely()
+                || (!waited.is_zero() && !self.is_worth_trying(shard, to))
+            {
+                return (packer::Outcome::NotSent, End::Time);
             }
         }
         // Whoever publishes here may read here, once he is answered: his event must have come by then.
         let _expected = shard.source.expect_readers();
         let sent = self.send(shard, to, packet.clone());
         turn.note_sent(to);
-        let ended = |outcome: Option<packer::Outcome>| {
-            if outcome.as_ref().is_none_or(keeps_its_turn) {
+        let mut ended = |outcome: packer::Outcome| {
+            if keeps_its_turn(&outcome) {
                 turn.note_returned();
+            }
+            if has_arrived(&outcome, to == self.me()) {
+                turn.note_arrived();
             }
             (outcome, End::Outcome)
         };
@@ -234,12 +242,15 @@ impl Node {
         let unknown = packer::Outcome::Unanswered(Unanswered::Unknown);
         let end = tokio::select! {
             biased;
-            outcome = outcome => return ended(Some(outcome.unwrap_or(unknown))),
+            outcome = outcome => return ended(outcome.unwrap_or(unknown)),
             leader = newer(shard, known, to) => End::Leader(leader),
             () = self.attempt_over(shard, to, patience, ends) => End::Time,
         };
-        let withdrawn = pushed.is_some_and(|number| shard.packer.withdraw(number));
-        ((!withdrawn).then_some(unknown), end)
+        if pushed.is_some_and(|number| shard.packer.withdraw(number)) {
+            return (packer::Outcome::NotSent, end);
+        }
+        turn.note_arrived();
+        (unknown, end)
     }
 
     /// Completes after `patience`, or later for as long as `to` is at work as the leader, up to `ends`. There the packet waits
@@ -260,24 +271,23 @@ impl Node {
     /// Sends a packet `to` one node: its number if it waits here, and its outcome to come.
     ///
     /// # Errors
-    /// Why it was not taken; `None` when nothing can be sent there.
+    /// Why it was not taken.
     fn send(
         &self,
         shard: &Shard,
         to: NodeId,
         packet: Packet,
-    ) -> Result<(Option<u64>, oneshot::Receiver<packer::Outcome>), Option<packer::Outcome>> {
-        let sent = if to != self.me() {
+    ) -> Result<(Option<u64>, oneshot::Receiver<packer::Outcome>), packer::Outcome> {
+        if to != self.me() {
             let sent = self.submitter.send(to, shard.group.id().0, packet);
             sent.map(|outcome| (None, outcome))
         } else if shard.group.leads() {
-            let pushed = shard.packer.push(packet).map_err(Some);
+            let pushed = shard.packer.push(packet).map_err(packer::Outcome::Failed);
             pushed.map(|(number, outcome)| (Some(number), outcome))
         } else {
             let elsewhere = Unanswered::Elsewhere(shard.group.leader());
-            return Err(Some(packer::Outcome::Unanswered(elsewhere)));
-        };
-        sent.map_err(|error| error.map(packer::Outcome::Failed))
+            Err(packer::Outcome::Unanswered(elsewhere))
+        }
     }
 
     /// The leader's committed revision, asked for now.
@@ -340,18 +350,27 @@ const fn keeps_its_turn(outcome: &packer::Outcome) -> bool {
     !matches!(outcome, Replies(_) | Failed(LogError::Overloaded { .. }))
 }
 
+/// Whether a packet with this `outcome` has taken a line or a leader's time. This node says at no cost that it does not lead.
+const fn has_arrived(outcome: &packer::Outcome, is_here: bool) -> bool {
+    match outcome {
+        packer::Outcome::NotSent => false,
+        packer::Outcome::Unanswered(Unanswered::Elsewhere(_)) => !is_here,
+        _ => true,
+    }
+}
+
 /// What an attempt came to: its replies, or what the route is told.
 fn judged(
-    outcome: Option<packer::Outcome>,
+    outcome: packer::Outcome,
     place: impl Fn(NodeId) -> Option<Target>,
     tried: &[Target],
 ) -> ControlFlow<Vec<Reply>, Outcome> {
     Continue(match outcome {
-        None => Outcome::NotReached,
-        Some(packer::Outcome::Replies(replies)) => return Break(replies),
-        Some(packer::Outcome::Failed(error)) => Outcome::Failed(error),
-        Some(packer::Outcome::Unanswered(Unanswered::Unknown)) => Outcome::NoAnswer,
-        Some(packer::Outcome::Unanswered(Unanswered::Elsewhere(leader))) => {
+        packer::Outcome::NotSent => Outcome::NotReached,
+        packer::Outcome::Replies(replies) => return Break(replies),
+        packer::Outcome::Failed(error) => Outcome::Failed(error),
+        packer::Outcome::Unanswered(Unanswered::Unknown) => Outcome::NoAnswer,
+        packer::Outcome::Unanswered(Unanswered::Elsewhere(leader)) => {
             // With more hops the route would give up. Without, it tries all in turn, waits, and begins anew.
             let may_hop = tried.len() <= ROUTE_HOPS_MAX as usize;
             let leader = leader.and_then(place).filter(|_| may_hop);

@@ -116,6 +116,7 @@ fn told(ids: &[u64], outcome: &Outcome) -> Vec<Submitted> {
             Fate::Elsewhere(leader.map_or(0, |leader| leader.get()))
         }
         Outcome::Unanswered(Unanswered::Unknown) => Fate::Unknown(()),
+        Outcome::NotSent => Fate::Elsewhere(0),
     };
     ids.iter().zip(std::iter::repeat(of_all)).map(to).collect()
 }
