@@ -1,5 +1,7 @@
 //! A node that runs and is replaced, and one that comes from elsewhere.
 
+use std::collections::BTreeSet;
+
 use halley_client::{ClusterStanding, ClusterStatus};
 
 use crate::{
@@ -10,11 +12,16 @@ use crate::{
     },
 };
 
-/// The place among the nodes of the one that leads `meta`.
+/// The place among the nodes of the one that leads `meta`, once the leaders are spread and it stays there.
 async fn leader(cluster: &Cluster, among: &[usize]) -> usize {
     let seen = cluster.nodes[among[0]].sees("a leader of `meta`", |status| {
         let meta = status.groups.iter().find(|group| group.name == "meta")?;
-        meta.leader.clone()
+        let leaders = status
+            .groups
+            .iter()
+            .filter_map(|group| group.leader.as_ref());
+        let each_leads = leaders.collect::<BTreeSet<_>>().len() == 3;
+        meta.leader.clone().filter(|_| each_leads)
     });
     let name = seen.await;
     let found = cluster.nodes.iter().position(|node| node.name == name);
