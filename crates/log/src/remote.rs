@@ -44,6 +44,8 @@ pub trait Upstream: Debug + Send + Sync + 'static {
     fn is_leaving(&self) -> bool {
         false
     }
+    /// Another upstream is kept to. Where this one was found silent, its commands need not each wait out their time.
+    fn note_left(&self) {}
     /// Asks which cluster the upstream belongs to.
     fn hello(&self, deadline: Duration) -> BoxFuture<'_, Result<Cluster, UpstreamError>>;
     /// Asks how things stand in its cluster. A node of the first release does not know the question, and is at the first

@@ -146,6 +146,10 @@ async fn within<T>(
 }
 
 impl Upstream for GrpcUpstream {
+    fn note_left(&self) {
+        self.submissions.give_up_if_silent();
+    }
+
     fn is_leaving(&self) -> bool {
         self.parting.is_leaving()
     }

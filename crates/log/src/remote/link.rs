@@ -220,6 +220,8 @@ impl Link {
                 state.heard = now;
                 state.preferred = index;
             });
+            let others = (0..self.upstreams.len()).filter(|other| *other != index);
+            others.for_each(|other| self.upstream(other).note_left());
             let since = self.env.clock.monotonic();
             self.keep_to(index, cluster).await;
             if self.env.clock.monotonic().saturating_sub(since) > limits::HELLO_BACKOFF_LAST {

@@ -95,6 +95,13 @@ impl Submissions {
         closed.extend(stream.map(|stream| (stream.waiting, stream.reader)));
     }
 
+    /// See [`Waiting::give_up_if_silent`].
+    pub(super) fn give_up_if_silent(&self) {
+        if let Some(stream) = lock(&self.stream).as_ref() {
+            stream.waiting.give_up_if_silent();
+        }
+    }
+
     /// Sends `commands` as one packet and waits for their answers, one for each.
     pub(super) async fn submit(
         &self,

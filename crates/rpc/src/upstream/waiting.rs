@@ -28,6 +28,8 @@ struct Open {
     packets: BTreeMap<u64, Packet>,
     /// When the last answer came.
     heard: Option<Instant>,
+    /// When a packet had last waited a whole attempt without any.
+    found_silent: Option<Instant>,
 }
 
 /// The answers to one packet, still to come.
@@ -78,7 +80,12 @@ impl Awaited {
     fn time_left(&self, began: Instant, patience: Patience) -> Duration {
         // Held until the packet is removed: it must not be sent after it was refused.
         let mut open = self.waiting.open();
-        let Some(Open { packets, heard }) = open.as_mut() else {
+        let Some(Open {
+            packets,
+            heard,
+            found_silent,
+        }) = open.as_mut()
+        else {
             return Duration::ZERO;
         };
         let Entry::Occupied(packet) = packets.entry(self.first) else {
@@ -103,6 +110,9 @@ impl Awaited {
             // No reason to leave this upstream.
             Some(_) => LogError::UnknownOutcome.into(),
         };
+        if silence.min(waited) >= ATTEMPT_MAX {
+            *found_silent = Some(Instant::now());
+        }
         packet.remove().fail(&error);
         Duration::ZERO
     }
@@ -110,6 +120,10 @@ impl Awaited {
 
 fn none_within(time: Duration) -> UpstreamError {
     UpstreamError::NoAnswer(format!("none within {} ms", time.as_millis()))
+}
+
+fn never_sent() -> UpstreamError {
+    UpstreamError::Unreachable("it has fallen silent".into())
 }
 
 fn unsent(waited: Duration, limit: Duration) -> UpstreamError {
@@ -126,6 +140,7 @@ impl Waiting {
         Self(Mutex::new(Some(Open {
             packets: BTreeMap::new(),
             heard: None,
+            found_silent: None,
         })))
     }
 
@@ -159,7 +174,7 @@ impl Waiting {
 
     /// The upstream will answer the commands up to `id` that were sent.
     pub(super) fn note_pending(&self, id: u64) {
-        if let Some(Open { packets, heard }) = self.open().as_mut() {
+        if let Some(Open { packets, heard, .. }) = self.open().as_mut() {
             *heard = Some(Instant::now());
             for (_, packet) in packets.range_mut(..=id) {
                 packet.sent = packet.sent.and(*heard);
@@ -177,7 +192,7 @@ impl Waiting {
     /// The packet that this answer completes.
     fn note(&self, id: u64, answer: Answer) -> Option<Packet> {
         let mut open = self.open();
-        let Open { packets, heard } = open.as_mut()?;
+        let Open { packets, heard, .. } = open.as_mut()?;
         *heard = Some(Instant::now());
         let (&first, packet) = packets.range_mut(..=id).next_back()?;
         let place = packet.answers.get_mut(usize::try_from(id - first).ok()?)?;
@@ -187,6 +202,24 @@ impl Waiting {
             packet.sent = *heard;
         }
         (packet.missing == 0).then(|| packets.remove(&first))?
+    }
+
+    /// Ends the wait of all packets, oldest first, where one has found the upstream silent and nothing was heard since. They would
+    /// else follow each in its own time, and a stream's later publishes would wait for the last of them.
+    pub(super) fn give_up_if_silent(&self) {
+        let mut open = self.open();
+        let Some(open) = open.as_mut().filter(|open| open.found_silent > open.heard) else {
+            return;
+        };
+        let (sent, unsent) = (none_within(ATTEMPT_MAX), never_sent());
+        for packet in std::mem::take(&mut open.packets).into_values() {
+            let error = if packet.sent.is_some() {
+                &sent
+            } else {
+                &unsent
+            };
+            packet.fail(error);
+        }
     }
 
     /// The stream has ended.
@@ -270,6 +303,24 @@ mod tests {
         let (pending, not_arrived, ()) = tokio::join!(sent(1), sent(2), upstream);
         assert_eq!(pending, (vec![Err(silence())], 22));
         assert_eq!(not_arrived, (vec![Err(none_within(SENT_MAX))], 8));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn packets_are_given_up_together_only_while_the_upstream_is_found_silent() {
+        let waiting = Arc::new(Waiting::new());
+        let add = |id, count| waiting.add(id, count).expect("open");
+        let (sent, unsent) = (add(1, 2), add(3, 1));
+        waiting.give_up_if_silent();
+        add(4, 1).answers(PATIENCE).await;
+        waiting.tell(1, Ok(reply(1)));
+        waiting.give_up_if_silent();
+        assert!(waiting.note_sent(1), "it still waits");
+        add(5, 1).answers(PATIENCE).await;
+        let began = Instant::now();
+        waiting.give_up_if_silent();
+        assert_eq!(sent.answers(PATIENCE).await, [Ok(reply(1)), Err(silence())]);
+        assert_eq!(unsent.answers(PATIENCE).await, [Err(never_sent())]);
+        assert!(began.elapsed().is_zero() && !waiting.note_sent(3));
     }
 
     #[tokio::test(start_paused = true)]

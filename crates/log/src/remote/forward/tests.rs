@@ -29,9 +29,14 @@ struct Scripted {
     packets: Mutex<Vec<String>>,
     /// That of the last attempt.
     patience: Mutex<Option<Patience>>,
+    was_left: Mutex<bool>,
 }
 
 impl Upstream for Scripted {
+    fn note_left(&self) {
+        *self.was_left.lock().unwrap() = true;
+    }
+
     fn hello(&self, _: Duration) -> BoxFuture<'_, Result<Cluster, UpstreamError>> {
         Box::pin(ready(Ok(Cluster {
             id: ClusterId::new(1),
@@ -133,6 +138,19 @@ async fn only_what_has_no_answer_is_sent_again() {
 async fn what_may_be_stored_is_not_refused_after_its_packet_was_divided() {
     let (results, _) = forwarded("ab", vec![Err(lost()), Err(lost()), Ok(done())]).await;
     assert_eq!(results, [Ok(Reply::Done), Err(LogError::UnknownOutcome)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_upstream_is_left_only_for_another() {
+    for count in [1, 2] {
+        let upstreams: Vec<Arc<Scripted>> = (0..count).map(|_| Arc::default()).collect();
+        upstreams[0].answers.lock().unwrap().push_back(Err(lost()));
+        let all = upstreams.iter().map(|one| Arc::clone(one) as _);
+        let log = RemoteLog::new(all.collect(), Env::system());
+        let _unknown = log.submit(SHARD, "a".into(), Duration::from_secs(1)).await;
+        assert!(log.is_connected());
+        assert_eq!(*upstreams[0].was_left.lock().unwrap(), count == 2);
+    }
 }
 
 #[tokio::test(start_paused = true)]
