@@ -22,7 +22,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use halley_env::Disk;
+use halley_env::{Disk, is_full, is_out_of_descriptors};
 
 use self::{beside::Beside, layout::Unread};
 pub use self::{file::SnapshotFile, writer::SnapshotWriter};
@@ -240,10 +240,14 @@ impl Snapshots {
             noting.kept(group, file);
         }
         let removed = self.prune(group);
-        if !removed.is_empty() {
-            self.sync_names()?;
+        if removed.is_empty() {
+            return Ok(removed);
         }
-        Ok(removed)
+        match self.sync_names() {
+            // The new one is durable all the same.
+            Err(error) if is_full(&error) || is_out_of_descriptors(&error) => Ok(Vec::new()),
+            synced => synced.map(|()| removed),
+        }
     }
 
     fn sync_names(&self) -> io::Result<()> {

@@ -261,6 +261,8 @@ impl Group {
     fn may_go(&self, newest: u64, state: &halley_store::GroupState, scarce: bool) -> Option<u64> {
         let behind = newest.checked_sub(self.kept_entries(state))?;
         match self.ground.snapshots.older(self.id) {
+            // Raft hears of a later one once the oldest is freed. A purge before that would shorten the time of followers that lag.
+            Some(older) if !scarce && older >= newest => None,
             Some(older) if !scarce => Some(behind.min(older)),
             None if !scarce && state.purged.is_none() => None,
             _ => Some(behind),

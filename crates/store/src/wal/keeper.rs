@@ -30,6 +30,8 @@ const STEPS: u64 = 32;
 const PARTS: u64 = STEPS * 4 / 3;
 /// Where the log is ahead, so many steps are written at once.
 const STEPS_JOINED_MAX: u64 = STEPS / 8;
+/// Where more segments are begun while old ones are freed in steps, the rest go at once: removing must keep up with writing.
+const BEGUN_WHILE_FREEING_MAX: u64 = 4;
 
 /// The keeper and the duty to end it.
 #[derive(Debug)]
@@ -53,6 +55,8 @@ pub(super) struct Desk {
     undone: AtomicBool,
     /// How many parts of the newest segment are filled.
     filled: AtomicU64,
+    /// Segments that were begun since nothing was left to be removed.
+    begun: AtomicU64,
 }
 
 /// A segment that is to be removed: its number, and its file where that is to be freed in steps.
@@ -94,6 +98,7 @@ impl Keeper {
             old: Mutex::default(),
             undone: AtomicBool::new(false),
             filled: AtomicU64::new(0),
+            begun: AtomicU64::new(0),
         });
         let mine = Arc::clone(&desk);
         let step = move || {
@@ -113,6 +118,9 @@ impl Keeper {
     /// Asks for the segment `number` to be made ready.
     pub(super) fn want(&self, number: u64) {
         self.desk.filled.store(0, Ordering::Release);
+        if self.desk.begun.fetch_add(1, Ordering::AcqRel) >= BEGUN_WHILE_FREEING_MAX {
+            self.desk.close_unneeded();
+        }
         self.desk.spare().wanted = Some(number);
         self.worker.wake();
     }
@@ -125,8 +133,6 @@ impl Keeper {
     /// Asks for these segments, the oldest first, to be removed.
     pub(super) fn remove(&self, files: Files) {
         if !files.is_empty() {
-            // Those that are left from before go at once, so that removing keeps up with writing.
-            self.desk.close_unneeded();
             let unneeded = files.into_iter().map(|(number, file)| (number, Some(file)));
             self.desk.remove().extend(unneeded);
             self.worker.wake();
@@ -281,6 +287,7 @@ impl Desk {
     fn remove_old(&self, shared: &Shared) -> io::Result<()> {
         loop {
             let Some((number, file)) = self.remove().pop_front() else {
+                self.begun.store(0, Ordering::Release);
                 return Ok(());
             };
             let path = segment::path(&self.directory, number);
@@ -294,8 +301,8 @@ impl Desk {
                 }
                 removed => removed?,
             }
-            if let Some(file) = file.filter(|_| !shared.is_ended()) {
-                removed::close(file);
+            if !shared.is_ended() {
+                file.into_iter().for_each(removed::close);
                 // The newest segment may be full before all of them are gone.
                 self.make_ready()?;
             }
