@@ -71,6 +71,9 @@ pub(crate) const SNAPSHOT_AGAIN: Duration = Duration::from_secs(2);
 pub(crate) const APPEND_ANSWER_MAX: Duration = Duration::from_secs(3);
 /// It has a second more for so many bytes of the append: all groups share the line to it.
 pub(crate) const APPEND_BYTES_A_SECOND_MIN: u64 = 64 * 1024;
+/// The first and the longest pause before a follower that has failed is sent to again.
+pub(crate) const SEND_AGAIN_MIN: Duration = Duration::from_millis(200);
+pub(crate) const SEND_AGAIN_MAX: Duration = Duration::from_secs(1);
 /// Heartbeats in a row that may have no answer in time before their stream is given up.
 pub(crate) const HEARTBEATS_LATE_MAX: usize = 12;
 /// How long a voter may take to answer a candidate: it syncs its vote first.

@@ -12,6 +12,7 @@ pub(crate) mod machine;
 pub(crate) mod message;
 pub(crate) mod network;
 mod ordered_watch;
+mod pauses;
 mod replicating;
 mod runtime;
 mod search;

@@ -46,6 +46,29 @@ async fn a_leader_whose_connections_broke_stays() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_leader_stores_again_soon_after_its_majority_is_back() {
+    for ms in (6_000..7_000).step_by(250) {
+        let mut cluster = Cluster::three(105).await;
+        let leader = cluster.leader().await;
+        let back = (leader + 1) % 3;
+        cluster.cut_power(back).await;
+        cluster.publish(leader, 10).await;
+        cluster.cut_power((leader + 2) % 3).await;
+        tokio::time::sleep(Duration::from_millis(ms)).await;
+        cluster.start(back).await;
+        let began = Instant::now();
+        while !cluster.stores(leader).await {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        assert!(
+            began.elapsed().as_millis() < 700,
+            "{ms}: {:?}",
+            began.elapsed()
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_only_shard_stays_with_a_successor_that_has_won_meta_too() {
     for seed in cluster::seeds(96..99) {
         let mut cluster = Cluster::three(seed).await;

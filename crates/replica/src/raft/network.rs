@@ -20,7 +20,7 @@ use openraft::{
     EmptyNode, RaftNetworkFactory, RaftNetworkV2,
     base::BoxStream,
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
-    network::RPCOption,
+    network::{Backoff, RPCOption},
     raft::{
         AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
         TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
@@ -37,6 +37,7 @@ use super::{
     log::GroupLog,
     machine::away,
     message::{self, AppendForm, AppendedForm, VoteForm},
+    pauses::Pauses,
     replicating::{Readers, together},
     search::{Next, Search},
     unanswered::Unanswered,
@@ -105,6 +106,7 @@ impl RaftNetworkFactory<Types> for Links {
             lagging: Arc::clone(&self.lagging),
             answered: Arc::clone(&self.answered),
             voting: self.log.voting(),
+            pauses: Pauses::default(),
             search: Search::new(self.log.clone()),
             clock: Arc::clone(&self.clock),
             spawn: Arc::clone(&self.spawn),
@@ -124,6 +126,7 @@ pub(crate) struct Link {
     lagging: Arc<Lagging>,
     answered: Arc<Answered>,
     voting: Arc<Voting>,
+    pauses: Pauses,
     search: Search,
     clock: Arc<dyn Clock>,
     spawn: Arc<dyn Spawn>,
@@ -180,6 +183,7 @@ impl Link {
             PeerError::Unreachable(format!("{} has no known address", self.target))
         })?;
         let opening = self.asker.peers().open(&address, lane, up);
+        let opening = opening.inspect(|opened| self.pauses.note(opened));
         let (answered, clock) = (Arc::clone(&self.answered), Arc::clone(&self.clock));
         let target = self.target;
         let note = move |_: &Bytes| answered.note(target, clock.monotonic());
@@ -392,6 +396,10 @@ fn broken(error: &io::Error) {
 
 impl RaftNetworkV2<Types> for Link {
     type SnapshotData = SnapshotFile;
+
+    fn backoff(&self) -> Option<Backoff> {
+        Some(self.pauses.begin())
+    }
 
     async fn append_entries(
         &mut self,
