@@ -318,3 +318,27 @@ fn finish(spare: &mut Spare, making: Making, length: u64) -> io::Result<Arc<dyn 
     spare.half_made = None;
     Ok(making.file)
 }
+
+#[cfg(test)]
+mod tests {
+    use halley_env::{InlineSpawn, MemoryDisk};
+
+    use super::{super::index::Index, *};
+
+    #[tokio::test]
+    async fn old_segments_go_at_once_only_while_the_log_runs_ahead_of_their_removal() {
+        let (disk, directory) = (MemoryDisk::new(), PathBuf::from("/"));
+        let failed = Box::new(|error: &io::Error| panic!("the log failed: {error}"));
+        let shared = Arc::new(Shared::new(Index::default(), Files::new(), 0, failed));
+        let keeper = Keeper::start(disk.clone(), &InlineSpawn, directory.clone(), 4_096, shared);
+        let most = BEGUN_WHILE_FREEING_MAX;
+        for (begun, in_steps) in [(most, 1), (most + 1, 0), (most, 1)] {
+            let (old, before) = (segment::path(&directory, 1), disk.freed());
+            keeper.remove(Files::from([(1, disk.open(&old).unwrap())]));
+            (0..begun).for_each(|number| keeper.want(2 + number));
+            tokio::task::yield_now().await;
+            assert_eq!(disk.freed() - before, in_steps, "{begun}");
+            assert!(disk.files().iter().all(|(path, _)| *path != old));
+        }
+    }
+}
