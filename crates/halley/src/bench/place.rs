@@ -5,10 +5,14 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use halley_client::{Client, ClientConfig, ClientTls};
+use halley_client::{Client, ClientConfig, ClientTls, ClusterStatus};
 use halley_env::{Env, pem_lines};
 use halley_load::{Access, Tls, knock};
-use tokio::{net::TcpStream, task::JoinSet, time::timeout};
+use tokio::{
+    net::TcpStream,
+    task::JoinSet,
+    time::{sleep, timeout},
+};
 
 use super::here;
 use crate::{
@@ -19,6 +23,10 @@ use crate::{
 
 /// How long a listener may take to accept a connection.
 const CONNECT_WITHIN: Duration = Duration::from_secs(3);
+/// How long the nodes of a new cluster may take to say where they listen, unless `--wait` is longer.
+const ANNOUNCED_WITHIN: Duration = Duration::from_secs(5);
+/// How often the cluster is asked meanwhile.
+const ASK_EVERY: Duration = Duration::from_millis(100);
 /// Channels that are deleted at the same time.
 const DELETED_AT_ONCE: usize = 32;
 
@@ -142,6 +150,21 @@ struct Named {
     grpc: Vec<String>,
 }
 
+/// The cluster's status once it has the addresses of all nodes that may be there, or once their time is over.
+async fn announced(nodes: &Nodes<'_>, load: &BenchLoad) -> Result<ClusterStatus, Failure> {
+    let clock = Env::system().clock;
+    let ends = clock.monotonic() + ANNOUNCED_WITHIN.max(Duration::from_secs_f64(load.server.wait));
+    loop {
+        let status = nodes.ask(nodes.client.cluster_status()).await?;
+        let mut there = status.members.iter().filter(|it| it.heard != Some(false));
+        let is_whole = !status.members.is_empty() && there.all(|it| !it.peer.is_empty());
+        if is_whole || clock.monotonic() >= ends {
+            return Ok(status);
+        }
+        sleep(ASK_EVERY).await;
+    }
+}
+
 /// What the cluster says of its nodes. Who names them may have no right to ask.
 async fn named_by_the_cluster(nodes: &Nodes<'_>, load: &BenchLoad) -> Result<Named, Failure> {
     let server = &load.server.server;
@@ -149,7 +172,7 @@ async fn named_by_the_cluster(nodes: &Nodes<'_>, load: &BenchLoad) -> Result<Nam
         http: Vec::new(),
         grpc: server.clone(),
     };
-    let status = match nodes.ask(nodes.client.cluster_status()).await {
+    let status = match announced(nodes, load).await {
         Ok(status) => status,
         Err(Failure::Refused { .. }) if !load.http.is_empty() => return Ok(named),
         Err(failure @ Failure::Refused { .. }) => {

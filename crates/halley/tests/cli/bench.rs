@@ -1,6 +1,9 @@
 //! `halley bench` against a real cluster: its numbers agree with each other.
 
-use super::{support::process::Announced, *};
+use super::{
+    support::process::{Addresses, Announced},
+    *,
+};
 
 /// Runs a bench that must succeed. Gives its one object.
 async fn bench(arguments: &[&str], dev: &Dev) -> Value {
@@ -223,6 +226,27 @@ async fn a_low_rate_publishes_something_and_is_counted_over_all_its_time() {
     assert!(per_second <= 2.0, "{slow}");
     assert_eq!(number(&slowest, "deliveries"), 1);
     assert_eq!(dev.stop().await.code(), Some(0));
+}
+
+#[tokio::test]
+async fn all_nodes_of_a_cluster_that_has_just_begun_are_loaded() {
+    let base = ports::free(3);
+    let grpc = Addresses::from_base(base).grpc.to_string();
+    let (data, base) = (Scratch::new(), base.to_string());
+    let mut command = halley(&["dev", "--data", data.text(), "--base-port", &base]);
+    command.stdout(Stdio::null());
+    let mut dev = Process::start(command);
+    until("its listener", async || {
+        tokio::net::TcpStream::connect(&grpc).await.ok()
+    })
+    .await;
+    let asked = ["--rate=2", "--seconds=1", "--wait=60", "--output=json"];
+    let output = run(&[&["bench", "publish", "--server", &grpc], &asked[..]].concat()).await;
+    dev.signal(Signal::TERM);
+    dev.end().await;
+    assert_eq!(output.status.code(), Some(0), "{}", stderr(&output));
+    let measured = line(&stdout(&output));
+    assert_eq!(measured["nodes"].as_array().map(Vec::len), Some(3));
 }
 
 #[tokio::test]
