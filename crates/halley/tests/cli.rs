@@ -8,6 +8,8 @@ mod dev;
 mod events;
 #[path = "cli/local.rs"]
 mod local;
+#[path = "cli/paced.rs"]
+mod paced;
 #[path = "cli/paper.rs"]
 mod paper;
 #[path = "cli/sessions.rs"]

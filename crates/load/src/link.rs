@@ -2,13 +2,12 @@
 //!
 //! Invariant: acknowledgements are given in the order of publishing.
 
-use std::{collections::VecDeque, io, net::SocketAddr, time::Duration};
+use std::{collections::VecDeque, io, net::SocketAddr};
 
 use halley_client::{Client, ClientError, Publish, PublishStream, Published, Receipt};
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinHandle;
 
 use crate::{
-    Moment,
     access::Entry,
     connection::{Connection, Refusal},
     runner::Runner,
@@ -46,8 +45,6 @@ pub(crate) struct Stream {
     stream: PublishStream,
     /// Of what is under way.
     receipts: VecDeque<Receipt>,
-    /// The same of what nobody waits for; from when it was due.
-    apart: JoinSet<io::Result<Duration>>,
 }
 
 impl Link {
@@ -60,7 +57,6 @@ impl Link {
                     runtime: runtime.clone(),
                     stream: client.publish_stream(),
                     receipts: VecDeque::new(),
-                    apart: JoinSet::new(),
                 })
             }
             Way::Calls(client, runtime) => Self::Calls(Calls {
@@ -112,38 +108,9 @@ impl Link {
             }
         }
     }
-
-    /// Lets the newest message, which was `due` then, be acknowledged while others are sent; `false` where one has to wait for
-    /// it first.
-    pub(crate) fn set_apart(&mut self, due: Moment) -> bool {
-        let Self::Grpc(stream) = self else {
-            return false;
-        };
-        let Some(receipt) = stream.receipts.pop_back() else {
-            return false;
-        };
-        let acknowledged = async move {
-            receipt.await.map_err(failed)?;
-            Ok(due.elapsed())
-        };
-        stream.apart.spawn_on(acknowledged, stream.runtime.handle());
-        true
-    }
-
-    /// How long the next of those took that were set apart: one that has its acknowledgement, or at the `end` any.
-    pub(crate) fn answer_apart(&mut self, end: bool) -> io::Result<Option<Duration>> {
-        let Self::Grpc(stream) = self else {
-            return Ok(None);
-        };
-        let took = match end {
-            true => stream.runtime.block_on(stream.apart.join_next()),
-            false => stream.apart.try_join_next(),
-        };
-        took.transpose().map_err(io::Error::other)?.transpose()
-    }
 }
 
-fn failed(error: ClientError) -> io::Error {
+pub(crate) fn failed(error: ClientError) -> io::Error {
     match error {
         ClientError::Refused { code, detail, .. } => io::Error::other(Refusal { code, detail }),
         other => io::Error::new(io::ErrorKind::NotConnected, other),

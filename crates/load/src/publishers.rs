@@ -3,11 +3,15 @@
 //! Invariant: a time counts from when a publish was due, so that a server that holds up its publishers does not look
 //! better for it.
 
+mod paced;
+mod schedule;
+
 use std::{collections::VecDeque, io, net::SocketAddr, sync::Arc, thread, time::Duration};
 
 use halley_client::Client;
 use tokio::runtime::Handle;
 
+use self::schedule::Schedule;
 use crate::{
     Access, Histogram, Moment, Progress,
     access::Entry,
@@ -128,9 +132,35 @@ impl Lane {
     pub fn channels(&self) -> &[Channel] {
         &self.channels
     }
+
+    /// The place of the channel that is published to next.
+    fn next_turn(&mut self) -> io::Result<usize> {
+        let turn = self.turn.checked_rem(self.channels.len());
+        self.turn += 1;
+        turn.ok_or_else(|| io::Error::other("a lane without a channel"))
+    }
+
+    /// The path of the channel at `turn`, and its next payload.
+    fn next_message(&mut self, turn: usize, due: Moment) -> (&str, Vec<u8>) {
+        let channel = &mut self.channels[turn];
+        let mark = Mark {
+            lane: channel.lane,
+            number: channel.messages,
+            due,
+        };
+        channel.messages += 1;
+        (&channel.path, mark.payload(self.payload_bytes))
+    }
 }
 
 impl Published {
+    /// A message that was `due` then is acknowledged now.
+    fn note(&mut self, due: Moment, progress: &Progress) {
+        self.acknowledgements.note(due.elapsed());
+        self.messages += 1;
+        progress.note(1);
+    }
+
     fn add(mut self, other: &Self) -> Self {
         self.messages += other.messages;
         self.acknowledgements.add(&other.acknowledgements);
@@ -140,12 +170,23 @@ impl Published {
 
 /// A lane during one run.
 struct Publisher<'a> {
+    /// Its index among all lanes.
+    place: usize,
     lane: &'a mut Lane,
     link: Link,
     published: Published,
 }
 
-impl Publisher<'_> {
+impl<'a> Publisher<'a> {
+    fn connect((place, lane): (usize, &'a mut Lane)) -> io::Result<Self> {
+        Ok(Self {
+            link: Link::open(&lane.way)?,
+            place,
+            lane,
+            published: Published::default(),
+        })
+    }
+
     /// Publishes to the next channel `count` times at once. Gives its state afterwards.
     fn publish(&mut self, due: Moment, count: u32) -> io::Result<&Channel> {
         let turn = self.send(due, count)?;
@@ -157,20 +198,10 @@ impl Publisher<'_> {
 
     /// Sends `count` messages to the next channel. Gives its place.
     fn send(&mut self, due: Moment, count: u32) -> io::Result<usize> {
-        let lane = &mut *self.lane;
-        let turn = lane.turn % lane.channels.len().max(1);
-        let channel = (lane.channels.get_mut(turn))
-            .ok_or_else(|| io::Error::other("a lane without a channel"))?;
-        lane.turn += 1;
+        let turn = self.lane.next_turn()?;
         for _ in 0..count {
-            let mark = Mark {
-                lane: channel.lane,
-                number: channel.messages,
-                due,
-            };
-            channel.messages += 1;
-            let payload = mark.payload(lane.payload_bytes);
-            self.link.publish(&channel.path, payload)?;
+            let (path, payload) = self.lane.next_message(turn, due);
+            self.link.publish(path, payload)?;
         }
         Ok(turn)
     }
@@ -178,22 +209,8 @@ impl Publisher<'_> {
     /// Waits for the acknowledgement of the oldest message under way, which was due at `due`.
     fn acknowledged(&mut self, due: Moment) -> io::Result<()> {
         self.link.answer()?;
-        self.note(due.elapsed());
+        self.published.note(due, &self.lane.progress);
         Ok(())
-    }
-
-    /// The same of those that were set apart, as far as they are there; at the `end` of all.
-    fn acknowledged_apart(&mut self, end: bool) -> io::Result<()> {
-        while let Some(took) = self.link.answer_apart(end)? {
-            self.note(took);
-        }
-        Ok(())
-    }
-
-    fn note(&mut self, took: Duration) {
-        self.published.acknowledgements.note(took);
-        self.published.messages += 1;
-        self.lane.progress.note(1);
     }
 }
 
@@ -209,7 +226,7 @@ pub fn closed(
     time: Duration,
     received: impl Fn(&Channel) -> io::Result<()> + Sync,
 ) -> io::Result<Published> {
-    together(lanes, |start, _, publisher| {
+    together(lanes, |start, publisher| {
         let end = start.after(time);
         loop {
             received(publisher.publish(Moment::now(), burst)?)?;
@@ -221,26 +238,38 @@ pub fn closed(
 }
 
 /// For `time`, and at least once: `per_second` messages a second from all lanes together, each due at its own moment, however long others take.
-/// By HTTP a message waits for the one before it on its lane, and its time counts on: give as many lanes as may be busy at once.
+/// On lanes of [`Lane::by_grpc`], messages that are due within 250 µs go together, and that wait counts.
+/// On others a message waits for the one before it on its lane, and its time counts on: give as many lanes as may be busy at once.
 ///
 /// # Errors
 /// The first one of a publish.
 pub fn open(lanes: &mut [Lane], per_second: f64, time: Duration) -> io::Result<Published> {
-    let count = (time.as_secs_f64() * per_second).round().max(1.0) as usize;
     let step = lanes.len();
-    together(lanes, |start, first, publisher| {
-        for message in (first..count).step_by(step) {
-            let due = start.after(Duration::from_secs_f64(message as f64 / per_second));
-            if !publisher.lane.progress.wait(due)? {
-                break;
-            }
-            publisher.send(due, 1)?;
-            if !publisher.link.set_apart(due) {
-                publisher.acknowledged(due)?;
-            }
-            publisher.acknowledged_apart(false)?;
+    let (mut streams, mut others) = (Vec::new(), Vec::new());
+    for (place, lane) in lanes.iter_mut().enumerate() {
+        match lane.way.clone() {
+            Way::Grpc(client, Runner::Shared(runtime)) => streams.push(paced::Stream {
+                place,
+                lane,
+                client,
+                runtime,
+            }),
+            _ => others.push(Publisher::connect((place, lane))?),
         }
-        publisher.acknowledged_apart(true)
+    }
+    let schedule = Schedule::from_now(per_second, time, step);
+    thread::scope(|scope| {
+        let streams = scope.spawn(|| paced::run(streams, schedule));
+        let others = on_threads(others, |publisher| {
+            for due in schedule.of_lane(publisher.place) {
+                if !publisher.lane.progress.wait(due)? {
+                    break;
+                }
+                publisher.publish(due, 1)?;
+            }
+            Ok(())
+        });
+        Ok(joined(streams)?.add(&others?))
     })
 }
 
@@ -250,7 +279,7 @@ pub fn open(lanes: &mut [Lane], per_second: f64, time: Duration) -> io::Result<P
 /// # Errors
 /// The first one of a publish.
 pub fn full(lanes: &mut [Lane], in_flight: usize, time: Duration) -> io::Result<Published> {
-    together(lanes, |start, _, publisher| {
+    together(lanes, |start, publisher| {
         let end = start.after(time);
         let mut flying = VecDeque::with_capacity(in_flight);
         loop {
@@ -270,39 +299,41 @@ pub fn full(lanes: &mut [Lane], in_flight: usize, time: Duration) -> io::Result<
     })
 }
 
-/// Runs all lanes at once, each on a thread with its connection. They are told when they started, and their place.
+/// Runs all lanes at once, each on a thread with its connection. They are told when they started.
 fn together(
     lanes: &mut [Lane],
-    run: impl Fn(Moment, usize, &mut Publisher<'_>) -> io::Result<()> + Sync,
+    run: impl Fn(Moment, &mut Publisher<'_>) -> io::Result<()> + Sync,
 ) -> io::Result<Published> {
-    let connected = lanes.iter_mut().map(|lane| {
-        Ok(Publisher {
-            link: Link::open(&lane.way)?,
-            lane,
-            published: Published::default(),
-        })
-    });
-    let publishers: Vec<Publisher<'_>> = connected.collect::<io::Result<_>>()?;
+    let connected = lanes.iter_mut().enumerate().map(Publisher::connect);
+    let publishers = connected.collect::<io::Result<_>>()?;
     let start = Moment::now();
+    on_threads(publishers, |publisher| run(start, publisher))
+}
+
+fn on_threads(
+    publishers: Vec<Publisher<'_>>,
+    run: impl Fn(&mut Publisher<'_>) -> io::Result<()> + Sync,
+) -> io::Result<Published> {
     thread::scope(|scope| {
         let run = &run;
-        let publish = |(place, mut publisher): (usize, Publisher<'_>)| {
-            let outcome = run(start, place, &mut publisher);
+        let publish = |mut publisher: Publisher<'_>| {
+            let outcome = run(&mut publisher);
             if outcome.is_err() {
                 publisher.lane.progress.end();
             }
             outcome.map(|()| publisher.published)
         };
-        let running: Vec<_> = (publishers.into_iter().enumerate())
+        let running: Vec<_> = (publishers.into_iter())
             .map(|publisher| scope.spawn(move || publish(publisher)))
             .collect();
-        running
-            .into_iter()
-            .try_fold(Published::default(), |all, lane| {
-                let lane = lane
-                    .join()
-                    .map_err(|_| io::Error::other("a publisher panicked"))?;
-                Ok(all.add(&lane?))
-            })
+        running.into_iter().try_fold(
+            Published::default(),
+            |all, lane| Ok(all.add(&joined(lane)?)),
+        )
     })
+}
+
+fn joined(thread: thread::ScopedJoinHandle<'_, io::Result<Published>>) -> io::Result<Published> {
+    let ended = thread.join();
+    ended.map_err(|_| io::Error::other("a publisher panicked"))?
 }
