@@ -21,6 +21,7 @@ use crate::{
     count::WARM,
     load::BYTES,
     sides::{Measured, Row, processor_time},
+    support::At,
 };
 
 /// As a segment of Halley's log. The floor begins again at its start.
@@ -110,5 +111,5 @@ pub(crate) fn turn(root: &Path, time: Duration) -> Vec<(Row, Measured)> {
     let data = root.join("floor");
     let measured = measure(&data, time);
     let _never_made = fs::remove_dir_all(&data);
-    vec![(Row::Stream(1, 1), measured.expect("the floor runs"))]
+    vec![(Row::Single(At::Leader), measured.expect("the floor runs"))]
 }

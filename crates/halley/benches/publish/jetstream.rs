@@ -19,7 +19,7 @@ use crate::{
     count::{self, Count},
     load::{BYTES, Shape},
     sides::{Measured, Row, SHAPES, processor_time},
-    support,
+    support::{self, At},
 };
 
 const PROGRAM: &str = "nats-server";
@@ -92,23 +92,29 @@ impl Drop for Servers {
 pub(crate) fn turn(root: &Path, time: Duration) -> Vec<(Row, Measured)> {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let servers = Servers::start(root.join("jetstream"));
-    runtime.block_on(begin(&servers.ports));
+    let leader = runtime.block_on(begin(&servers.ports));
     let pids = servers.pids();
-    let rows = SHAPES.iter().map(|(publishers, in_flight)| {
-        let shape = Row::shape((*publishers, *in_flight));
-        let publish = |count: &Count| publish(&servers.ports, shape, count);
-        let publishing = count::rate(publish, time, || processor_time(&pids));
-        let (rate, cpu) = runtime.block_on(publishing);
-        (
-            Row::Stream(*publishers, *in_flight),
-            Measured::Rate(rate, cpu),
-        )
-    });
-    rows.collect()
+    let measure = |first: At, shape| {
+        let mut ports = servers.ports.clone();
+        first.put_first(&mut ports, leader);
+        let publish = |count: &Count| publish(&ports, Row::shape(shape), count);
+        let (rate, cpu) = runtime.block_on(count::rate(publish, time, || processor_time(&pids)));
+        Measured::Rate(rate, cpu)
+    };
+    let single = At::BOTH.map(|at| (Row::Single(at), measure(at, (1, 1))));
+    let many = SHAPES.map(|it| (Row::Stream(it.0, it.1), measure(At::Follower, it)));
+    [single, many].concat()
 }
 
-/// Makes the stream, again and again until the servers have found each other.
-async fn begin(ports: &[u16]) {
+/// The number of the server that leads the stream of which this `answer` tells.
+fn leader_in(answer: &[u8]) -> Option<usize> {
+    let stream: serde_json::Value = serde_json::from_slice(answer).ok()?;
+    let name = stream["cluster"]["leader"].as_str()?;
+    name.strip_prefix('n')?.parse().ok()
+}
+
+/// Makes the stream, again and again until the servers have found each other; the number of its leader.
+async fn begin(ports: &[u16]) -> usize {
     let began = Instant::now();
     loop {
         assert!(began.elapsed() < BEGIN, "JetStream does not begin");
@@ -125,9 +131,9 @@ async fn begin(ports: &[u16]) {
         let answer = tokio::time::timeout(Duration::from_secs(5), answers.recv()).await;
         reading.abort();
         if let Ok(Some(answer)) = answer
-            && !String::from_utf8_lossy(&answer).contains("\"error\"")
+            && let Some(leader) = leader_in(&answer)
         {
-            return;
+            return leader;
         }
     }
 }

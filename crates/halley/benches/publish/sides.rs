@@ -9,6 +9,7 @@ use std::{
 use crate::{
     floor, halley, jetstream,
     load::{By, Shape},
+    support::At,
 };
 
 /// One of those that are compared.
@@ -46,16 +47,18 @@ impl Side {
 /// A way to publish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Row {
-    /// So many publishers with so many publishes in flight each.
+    /// One publisher with one publish in flight.
+    Single(At),
+    /// So many publishers, over all nodes, with so many publishes in flight each.
     Stream(usize, usize),
     /// So many kept connections of HTTP, one publish at a time on each.
-    Http(usize),
+    Http(usize, At),
     /// At half of what 16 × 64 gives.
     Paced,
 }
 
 /// Publishers, and publishes that each has in flight.
-pub(crate) const SHAPES: [(usize, usize); 3] = [(1, 1), (16, 1), (16, 64)];
+pub(crate) const SHAPES: [(usize, usize); 2] = [(16, 1), (16, 64)];
 
 impl Row {
     /// What the publishers do.
@@ -71,11 +74,18 @@ impl Row {
 
 impl fmt::Display for Row {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let node = |at: &At| match at {
+            At::Leader => "the leader",
+            At::Follower => "a follower",
+        };
         f.pad(&match self {
+            Self::Single(at) => format!("1 publisher x 1, at {}", node(at)),
             Self::Stream(publishers, in_flight) => {
                 format!("{publishers} publishers x {in_flight} in flight")
             }
-            Self::Http(connections) => format!("HTTP, {connections} connections"),
+            Self::Http(connections, at) => {
+                format!("HTTP, {connections} connections to {}", node(at))
+            }
             Self::Paced => "at half load, 16 publishers".to_owned(),
         })
     }

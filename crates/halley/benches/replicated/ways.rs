@@ -12,7 +12,7 @@ const PUBLISHERS: usize = 16;
 /// The table.
 pub(crate) fn run(bench: &Bench) {
     let dev = bench.cluster(SHARDS);
-    println!("durable publishes/s by single requests to one node, 3 replicas, {BYTES} B");
+    println!("durable publishes/s by single requests to a follower, 3 replicas, {BYTES} B");
     let rate = |by, in_flight| {
         let shape = Shape {
             publishers: PUBLISHERS,

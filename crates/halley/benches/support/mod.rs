@@ -14,7 +14,9 @@ use std::{
     path::Path,
 };
 
-use tests::process;
+use halley_client::{Client, ClientConfig};
+use halley_env::Env;
+use tests::{process, until};
 
 pub(crate) use tests::{ports, process::Announced};
 
@@ -22,8 +24,24 @@ pub(crate) use tests::{ports, process::Announced};
 pub(crate) struct Dev {
     /// There until it is dropped.
     dev: Option<process::Dev>,
-    /// The nodes, as `dev` announces them.
+    /// The nodes that `dev` announces. A load for a single node goes to the first.
     pub(crate) nodes: Vec<Announced>,
+}
+
+/// Which replica is published to. A follower hands each publish on, which takes two messages more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum At {
+    Leader,
+    Follower,
+}
+
+impl At {
+    pub(crate) const BOTH: [Self; 2] = [Self::Leader, Self::Follower];
+
+    /// Rotates `nodes` so that the leader, or a follower, is first; `leader` is its index.
+    pub(crate) fn put_first<T>(self, nodes: &mut [T], leader: usize) {
+        nodes.rotate_left(leader + usize::from(self == Self::Follower));
+    }
 }
 
 /// Runs something on this thread, and so on its core.
@@ -45,7 +63,7 @@ impl Dev {
         Self::start_with(&measured(), (replicas, edges), more, &[])
     }
 
-    /// Three replicas with nothing but their own work, anew below `data`.
+    /// Three replicas with nothing but their own work, anew below `data`. The first is a follower.
     pub(crate) fn replicas(data: &Path, shards: u32) -> Self {
         Self::replicas_of(None, data, shards)
     }
@@ -57,7 +75,20 @@ impl Dev {
         let shards = shards.to_string();
         let more = ["--no-stocks", "--data", data];
         let program = program.map_or_else(measured, OsString::from);
-        Self::start_with(&program, (3, 0), &more, &[("HALLEY_SHARDS", &shards)])
+        let mut dev = Self::start_with(&program, (3, 0), &more, &[("HALLEY_SHARDS", &shards)]);
+        dev.put_first(At::Follower);
+        dev
+    }
+
+    /// Makes the first of its replicas one that leads, or follows, in the first shard.
+    pub(crate) fn put_first(&mut self, at: At) {
+        let leader = here(until("a leader", async || {
+            let client = Client::with_config(self.grpc(), ClientConfig::default(), Env::system());
+            let groups = client.ok()?.cluster_status().await.ok()?.groups;
+            let leader = groups.into_iter().find(|it| it.name == "shard 0")?.leader?;
+            self.nodes.iter().position(|node| node.name == leader)
+        }));
+        at.put_first(&mut self.nodes, leader);
     }
 
     /// One replica with what is in `data`.
