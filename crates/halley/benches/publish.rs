@@ -3,7 +3,7 @@
 //! Three Halley replicas and three `nats-server` processes (Debian's package; left out where it is not installed) take
 //! turns on this machine: each begins anew, is published to in every shape, and ends before the next begins. Halley
 //! answers after `fdatasync` by a majority, JetStream (a stream of three replicas, in files) from the page cache.
-//! The [`floor`] shows what the syncs alone cost a single publisher here. Loads for one node go to the leader, then to a follower.
+//! The [`floor`] shows what the syncs alone cost a single publisher here. Loads for one node have a row for the leader and one for a follower.
 //!
 //! `HALLEY_BENCH_DIR` and `HALLEY_BENCH_SECONDS` are those of `replicated`; `HALLEY_BENCH_TURNS` is how often each has its
 //! turn (5). An argument is the path of another Halley to compare with. A row has medians over the turns.
