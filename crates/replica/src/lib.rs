@@ -16,6 +16,7 @@ mod malformed;
 mod meta;
 mod meta_machine;
 mod node;
+mod own_publishes;
 mod packer;
 mod packet;
 mod peers;

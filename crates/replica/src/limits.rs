@@ -21,6 +21,10 @@ pub(crate) const PACK_BYTES_MAX: usize = 256 * 1024;
 pub(crate) const IN_FLIGHT_MAX: usize = 4;
 /// How long a follower may be told later what is committed, so that it goes with the next entry.
 pub(crate) const COMMIT_WAITS_MAX: Duration = Duration::from_millis(5);
+/// How long after a publish was answered here a reader waits for a commit that is told so late.
+pub(crate) const OWN_COMMIT_AWAITED_MAX: Duration = Duration::from_millis(50);
+/// How long after a reading a follower asks to be told at once of the commits of its own publishes.
+pub(crate) const READERS_EXPECTED_FOR: Duration = Duration::from_secs(10);
 /// Bytes of commands of one shard that wait or are in flight.
 pub(crate) const PROPOSALS_BYTES_MAX: u64 = 8 * 1024 * 1024;
 /// What a waiting command is charged beyond its bytes.

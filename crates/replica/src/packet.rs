@@ -71,6 +71,11 @@ impl Packet {
         })
     }
 
+    /// Whether it has no other commands than publishes.
+    pub(crate) fn only_publishes(&self) -> bool {
+        self.commands.iter().all(|one| codec::is_publish(one))
+    }
+
     /// What it counts for against the bounds of what waits.
     pub(crate) fn cost(&self) -> u64 {
         self.size.bytes as u64 + self.commands.len() as u64 * limits::PROPOSAL_OVERHEAD_BYTES

@@ -24,6 +24,7 @@ use tokio::sync::Notify;
 use crate::{
     group::{Ground, Group, Unanswered},
     node::ShardTime,
+    own_publishes::{LateCommit, OwnPublishes},
     packer::Packer,
     raft::Runtime,
     shard_machine::{ShardMachine, beginning},
@@ -41,6 +42,7 @@ pub(crate) struct Shard {
     pub(crate) group: Arc<Group>,
     pub(crate) packer: Arc<Packer>,
     pub(crate) turns: Turns,
+    pub(crate) own_publishes: Arc<OwnPublishes>,
     /// The last term in which one of its entries found this node's disk full; 0 while it has room.
     pub(crate) full_in_term: AtomicU64,
     pub(crate) source: Arc<Source>,
@@ -143,6 +145,7 @@ impl Shard {
             group,
             packer,
             turns: Turns::default(),
+            own_publishes: Arc::default(),
             full_in_term: AtomicU64::new(0),
             source,
             gate: Arc::default(),
@@ -169,6 +172,8 @@ impl Shard {
             gate: Arc::clone(&self.gate),
             source: Arc::clone(&self.source),
             clock: Arc::clone(&env.clock),
+            own_publishes: Arc::clone(&self.own_publishes),
+            awaited: None,
             queued: Vec::new(),
             inner: None,
         })
@@ -197,12 +202,18 @@ struct Gated {
     gate: Arc<Gate>,
     source: Arc<Source>,
     clock: Arc<dyn Clock>,
+    own_publishes: Arc<OwnPublishes>,
+    /// New interests are answered behind it.
+    awaited: Option<LateCommit>,
     queued: Vec<(Vec<Interest>, Vec<Interest>)>,
     inner: Option<Box<dyn Following>>,
 }
 
 impl Following for Gated {
     fn interest(&mut self, add: Vec<Interest>, remove: Vec<Interest>) {
+        if !add.is_empty() {
+            self.awaited = self.own_publishes.note_reader(self.clock.monotonic());
+        }
         match &mut self.inner {
             Some(inner) => inner.interest(add, remove),
             None => self.queued.push((add, remove)),
@@ -220,6 +231,11 @@ impl Following for Gated {
                     inner.interest(add, remove);
                 }
                 self.inner = Some(inner);
+            }
+            if let Some(late) = self.awaited {
+                late.wait(&self.source, self.clock.as_ref(), Duration::MAX)
+                    .await;
+                self.awaited = None;
             }
             let inner = self.inner.as_mut().expect("it was just made");
             inner.next().await

@@ -222,11 +222,16 @@ impl Node {
                 return (packer::Outcome::NotSent, End::Time);
             }
         }
-        // Whoever publishes here may read here, once he is answered: his event must have come by then.
-        let _expected = shard.source.expect_readers();
+        let (own, clock) = (&shard.own_publishes, &self.env.clock);
+        let commit_may_wait =
+            to != self.me() && !own.expect_readers(clock.monotonic()) && packet.only_publishes();
+        let _expected = (!commit_may_wait).then(|| shard.source.expect_readers());
         let sent = self.send(shard, to, packet.clone());
         turn.note_sent(to);
         let mut ended = |outcome: packer::Outcome| {
+            if commit_may_wait && let packer::Outcome::Replies(replies) = &outcome {
+                own.note_answered(replies, clock.monotonic());
+            }
             if keeps_its_turn(&outcome) {
                 turn.note_returned();
             }
