@@ -1,6 +1,6 @@
 //! Whoever publishes through a follower may read there next, and expects his event. The follower has it only once it hears of
 //! the commit, and to tell it at once takes a message for each entry. That is asked for where somebody has read lately; elsewhere
-//! the first reader waits for the commit instead.
+//! readers wait for the commit instead.
 //!
 //! Invariant: no reader waits beyond [`limits::OWN_COMMIT_AWAITED_MAX`] after a publish was answered. Only a cursor makes sure.
 
@@ -38,7 +38,7 @@ impl OwnPublishes {
     }
 
     /// Whether somebody has begun to read lately.
-    pub(crate) fn expect_readers(&self, now: Duration) -> bool {
+    pub(crate) fn was_read_lately(&self, now: Duration) -> bool {
         now < self.state().readers_expected_until
     }
 
@@ -60,7 +60,7 @@ impl OwnPublishes {
         }
     }
 
-    /// Somebody begins to read channels; what he should wait for first.
+    /// Somebody begins to read; what he should wait for first.
     pub(crate) fn note_reader(&self, now: Duration) -> Option<LateCommit> {
         let mut state = self.state();
         state.readers_expected_until = now + limits::READERS_EXPECTED_FOR;

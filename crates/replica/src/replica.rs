@@ -117,14 +117,6 @@ impl Replica {
     }
 }
 
-/// Whether a publish may change the answer to `query`.
-const fn reads_channels(query: &ReadQuery) -> bool {
-    match query {
-        ReadQuery::History { .. } | ReadQuery::Channel(_) | ReadQuery::Channels { .. } => true,
-        ReadQuery::Session(_) | ReadQuery::SessionsChanged(_) | ReadQuery::Common(_) => false,
-    }
-}
-
 impl ShardLog for Replica {
     fn cluster(&self) -> Option<Cluster> {
         self.node.cluster()
@@ -201,14 +193,14 @@ impl ShardLog for Replica {
             let found = self.node.formed_shard(shard, deadline).await?;
             let left = ends.saturating_sub(clock.monotonic());
             found.gate().pass(clock, left, shard).await?;
-            let left = ends.saturating_sub(clock.monotonic());
-            found.source.reach(at_least, clock, left).await?;
-            if reads_channels(&query)
+            if found.depends_on_commits(&query, at_least)
                 && let Some(late) = found.own_publishes.note_reader(clock.monotonic())
             {
                 let left = ends.saturating_sub(clock.monotonic());
                 late.wait(&found.source, clock, left).await;
             }
+            let left = ends.saturating_sub(clock.monotonic());
+            found.source.reach(at_least, clock, left).await?;
             if !matches!(query, ReadQuery::Channels { .. }) {
                 return Ok(found.source.read(&query));
             }

@@ -14,7 +14,7 @@ use std::{
 
 use halley_env::{BoxFuture, Clock, Env, Task};
 use halley_log::{
-    FollowEnd, Following, LogError,
+    FollowEnd, Following, LogError, ReadQuery,
     follow::{Down, Feed, Source},
 };
 use halley_shard::{Interest, Revision, ShardId};
@@ -26,6 +26,7 @@ use crate::{
     node::ShardTime,
     own_publishes::{LateCommit, OwnPublishes},
     packer::Packer,
+    packet::Packet,
     raft::Runtime,
     shard_machine::{ShardMachine, beginning},
     turns::Turns,
@@ -157,6 +158,23 @@ impl Shard {
         &self.gate
     }
 
+    /// Whether nobody here is likely to miss the events of `packet` if its commit comes only with the next entry.
+    pub(crate) fn commit_may_wait(&self, packet: &Packet, now: Duration) -> bool {
+        !self.source.has_subscribers()
+            && !self.own_publishes.was_read_lately(now)
+            && packet.only_publishes()
+    }
+
+    /// Whether a commit that comes late may change the answer to `query`, or hold it up.
+    pub(crate) fn depends_on_commits(&self, query: &ReadQuery, at_least: Revision) -> bool {
+        match query {
+            ReadQuery::History { .. } | ReadQuery::Channel(_) | ReadQuery::Channels { .. } => true,
+            ReadQuery::Session(_) | ReadQuery::SessionsChanged(_) | ReadQuery::Common(_) => {
+                at_least > self.source.with(Feed::head)
+            }
+        }
+    }
+
     /// The committed revision, if this node leads.
     pub(crate) async fn barrier(&self) -> Result<Revision, Unanswered> {
         // Planted: see docs/internals/planted-bugs.md.
@@ -203,7 +221,7 @@ struct Gated {
     source: Arc<Source>,
     clock: Arc<dyn Clock>,
     own_publishes: Arc<OwnPublishes>,
-    /// New interests are answered behind it.
+    /// What a new interest waits for; nothing is told meanwhile.
     awaited: Option<LateCommit>,
     queued: Vec<(Vec<Interest>, Vec<Interest>)>,
     inner: Option<Box<dyn Following>>,

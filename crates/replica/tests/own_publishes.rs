@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use cluster::Cluster;
 use futures_util::FutureExt as _;
-use halley_log::{ReadAnswer, ReadQuery, ShardLog as _, follow::Down};
-use halley_shard::{ChannelName, Command, Interest, Revision, ShardId, codec};
+use halley_log::{HistoryStart, ReadAnswer, ReadQuery, ShardLog as _, follow::Down};
+use halley_shard::{Budget, ChannelName, Command, Interest, Revision, ShardId, codec};
 use tokio::time::Instant;
 
 const SHARD: ShardId = ShardId::new(0);
@@ -41,7 +41,10 @@ async fn messages_each(cluster: &Cluster, follower: usize, command: impl AsyncFn
     for _ in 0..COMMANDS {
         command().await;
     }
-    (messages() - before + COMMANDS / 2) / COMMANDS
+    let count = messages() - before;
+    let each = (count + COMMANDS / 2) / COMMANDS;
+    assert!(count.abs_diff(each * COMMANDS) < COMMANDS / 4, "{count}");
+    each
 }
 
 #[tokio::test(start_paused = true)]
@@ -75,6 +78,64 @@ async fn the_first_readers_find_what_was_published_there() {
     let (began, read) = (Instant::now(), || events(&cluster, follower, DEADLINE));
     assert_eq!(tokio::join!(read(), read()), (3, 3));
     assert!(began.elapsed() < Duration::from_millis(10));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_history_or_listing_is_as_the_leaders() {
+    let history = ReadQuery::History {
+        channel: channel(),
+        start: HistoryStart::Last(1),
+        budget: Budget {
+            items: 1,
+            scanned: 10,
+            bytes: 1_000,
+        },
+    };
+    let listing = ReadQuery::Channels {
+        after: None,
+        pattern: None,
+        count: 1,
+    };
+    for query in [history, listing] {
+        let (cluster, follower) = with_follower(6).await;
+        let leader = cluster.leader().await;
+        cluster.publish(follower, 10).await;
+        let read = |node| {
+            cluster
+                .replica(node)
+                .read(SHARD, query.clone(), Revision::ZERO, DEADLINE)
+        };
+        assert_eq!(read(follower).await, read(leader).await);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_query_about_sessions_counts_as_a_reader_once_it_has_to_wait() {
+    let (cluster, follower) = with_follower(7).await;
+    let publish = async || _ = cluster.publish(follower, 10).await;
+    for (at_least, messages) in [(Revision::ZERO, 1), (Revision::new(1_000_000), 2)] {
+        let (replica, query) = (cluster.replica(follower), ReadQuery::Common(None));
+        let _maybe_behind = replica.read(SHARD, query, at_least, Duration::ZERO).await;
+        assert_eq!(messages_each(&cluster, follower, publish).await, messages);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_interest_never_holds_up_a_node_that_has_subscribers() {
+    let (cluster, follower) = with_follower(8).await;
+    let mut following = cluster.replica(follower).follow(SHARD);
+    let other = ChannelName::parse("/b").expect("a name");
+    following.interest(vec![Interest::Channel(other)], Vec::new());
+    following.next().await.expect("it is held");
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    // The follower lags: it is answered before it has the entry.
+    cluster
+        .net
+        .slow_down(&cluster.address(follower), Duration::from_secs(1));
+    cluster.publish(follower, 60_000).await;
+    following.interest(vec![Interest::Channel(channel())], Vec::new());
+    assert!(following.next().now_or_never().is_some());
+    assert_eq!(events(&cluster, follower, DEADLINE).await, 0);
 }
 
 #[tokio::test(start_paused = true)]

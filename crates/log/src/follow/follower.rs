@@ -26,6 +26,8 @@ pub struct Source {
     moved: Notify,
     /// Those who follow it and read something.
     readers: AtomicUsize,
+    /// Those who are about to read.
+    expected: AtomicUsize,
 }
 
 #[derive(Debug)]
@@ -46,6 +48,7 @@ impl Source {
             state,
             moved: Notify::new(),
             readers: AtomicUsize::new(0),
+            expected: AtomicUsize::new(0),
         })
     }
 
@@ -68,13 +71,19 @@ impl Source {
     /// Somebody is about to read it, for as long as the result lives.
     #[must_use]
     pub fn expect_readers(&self) -> impl Drop + Send + use<'_> {
-        self.readers.fetch_add(1, Ordering::Relaxed);
-        Expected(&self.readers)
+        self.expected.fetch_add(1, Ordering::Relaxed);
+        Expected(&self.expected)
     }
 
     /// Whether anybody reads any of its channels, or is about to.
     #[must_use]
     pub fn is_read(&self) -> bool {
+        self.has_subscribers() || self.expected.load(Ordering::Relaxed) > 0
+    }
+
+    /// Whether any following of it has an interest.
+    #[must_use]
+    pub fn has_subscribers(&self) -> bool {
         self.readers.load(Ordering::Relaxed) > 0
     }
 

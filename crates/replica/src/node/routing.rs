@@ -222,15 +222,17 @@ impl Node {
                 return (packer::Outcome::NotSent, End::Time);
             }
         }
-        let (own, clock) = (&shard.own_publishes, &self.env.clock);
-        let commit_may_wait =
-            to != self.me() && !own.expect_readers(clock.monotonic()) && packet.only_publishes();
+        let clock = &self.env.clock;
+        let commit_may_wait = to != self.me() && shard.commit_may_wait(packet, clock.monotonic());
+        // While this lives, the leader is asked to tell this node of commits at once.
         let _expected = (!commit_may_wait).then(|| shard.source.expect_readers());
         let sent = self.send(shard, to, packet.clone());
         turn.note_sent(to);
         let mut ended = |outcome: packer::Outcome| {
             if commit_may_wait && let packer::Outcome::Replies(replies) = &outcome {
-                own.note_answered(replies, clock.monotonic());
+                shard
+                    .own_publishes
+                    .note_answered(replies, clock.monotonic());
             }
             if keeps_its_turn(&outcome) {
                 turn.note_returned();
