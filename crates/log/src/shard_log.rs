@@ -123,7 +123,8 @@ pub trait ShardLog: Debug + Send + Sync + 'static {
     /// Follows a shard from now on; interests are given to the returned end.
     fn follow(&self, shard: ShardId) -> Box<dyn Following>;
 
-    /// Reads a shard's applied state, at `at_least` or later: waits for it, up to `deadline`.
+    /// Reads a shard's applied state, at `at_least` or later: waits for it, up to `deadline`. A replica may also wait a moment for
+    /// what was just published through it.
     ///
     /// # Errors
     /// [`LogError`]; `Behind` when `at_least` was not reached in time.
