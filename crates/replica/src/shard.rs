@@ -160,7 +160,7 @@ impl Shard {
 
     /// Whether nobody here is likely to miss the events of `packet` if its commit comes only with the next entry.
     pub(crate) fn commit_may_wait(&self, packet: &Packet, now: Duration) -> bool {
-        !self.source.has_subscribers()
+        !self.source.has_interests()
             && !self.own_publishes.was_read_lately(now)
             && packet.only_publishes()
     }

@@ -105,7 +105,8 @@ async fn the_first_history_or_listing_is_as_the_leaders() {
                 .replica(node)
                 .read(SHARD, query.clone(), Revision::ZERO, DEADLINE)
         };
-        assert_eq!(read(follower).await, read(leader).await);
+        let answer = read(follower).await.expect("it answers");
+        assert_eq!(Ok(answer), read(leader).await);
     }
 }
 

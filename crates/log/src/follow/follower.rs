@@ -78,12 +78,12 @@ impl Source {
     /// Whether anybody reads any of its channels, or is about to.
     #[must_use]
     pub fn is_read(&self) -> bool {
-        self.has_subscribers() || self.expected.load(Ordering::Relaxed) > 0
+        self.has_interests() || self.expected.load(Ordering::Relaxed) > 0
     }
 
     /// Whether any following of it has an interest.
     #[must_use]
-    pub fn has_subscribers(&self) -> bool {
+    pub fn has_interests(&self) -> bool {
         self.readers.load(Ordering::Relaxed) > 0
     }
 
