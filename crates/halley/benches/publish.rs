@@ -33,14 +33,11 @@ mod streams;
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use sides::{Row, Side};
+use support::{number, other_program};
 
 /// As `halley` itself, whose publishers these are.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-fn number(name: &str, otherwise: u64) -> u64 {
-    std::env::var(name).map_or(otherwise, |text| text.parse().expect("a number"))
-}
 
 fn main() -> Result<(), String> {
     let root = std::env::var_os("HALLEY_BENCH_DIR").map_or_else(std::env::temp_dir, PathBuf::from);
@@ -48,14 +45,7 @@ fn main() -> Result<(), String> {
     let time = Duration::from_secs(number("HALLEY_BENCH_SECONDS", 4));
     // `--bench` is cargo's own.
     let others = std::env::args_os().skip(1).filter(|it| it != "--bench");
-    let others: Vec<PathBuf> = others.map(PathBuf::from).collect();
-    if let Some(missing) = others.iter().find(|path| !path.is_file()) {
-        let from = env!("CARGO_MANIFEST_DIR");
-        return Err(format!(
-            "{} is no file: an argument is the path of a Halley, absolute or from {from}",
-            missing.display()
-        ));
-    }
+    let others: Vec<_> = others.map(other_program).collect::<Result<_, _>>()?;
     let mut sides: Vec<Side> = [Side::Halley(None)]
         .into_iter()
         .chain(

@@ -42,6 +42,7 @@ const BENCHES: &[(&str, &str)] = &[
     ("halley-wire", "encode"),
     ("halley-hub", "idle"),
     ("halley-store", "append"),
+    ("halley", "compare"),
     ("halley", "connections"),
     ("halley", "fanout"),
     ("halley", "latency"),
@@ -51,7 +52,11 @@ const BENCHES: &[(&str, &str)] = &[
 
 /// Runs them one after another. Those of the whole program measure its guided build, unless the environment names another.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
-    let wanted = |name: &str| arguments.name.as_ref().is_none_or(|only| only == name);
+    let wanted = |name: &str| match &arguments.name {
+        Some(only) => only == name,
+        // It has no table without another program.
+        None => name != "compare",
+    };
     if wanted("fanout")
         && let Err(error) = clients::cometd(Path::new(clients::FOLDER))
     {

@@ -51,7 +51,8 @@ pub(crate) struct Counted {
     pub(crate) spent: Duration,
 }
 
-fn lanes(dev: &Dev, shape: Shape, runtime: &Runtime) -> Vec<Lane> {
+/// One for each publisher.
+pub(crate) fn lanes(dev: &Dev, shape: Shape, runtime: &Runtime) -> Vec<Lane> {
     let _within = runtime.enter();
     let nodes = match shape.by {
         By::Streams => dev.grpc(),

@@ -11,7 +11,7 @@ mod tests;
 use std::{
     ffi::{OsStr, OsString},
     fs,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use halley_client::{Client, ClientConfig};
@@ -53,8 +53,28 @@ fn here<T>(future: impl Future<Output = T>) -> T {
 }
 
 /// The `halley` that is measured: that of `HALLEY_BENCH_PROGRAM`, or else the one that was built with the benchmark.
-fn measured() -> OsString {
+pub(crate) fn measured() -> OsString {
     std::env::var_os("HALLEY_BENCH_PROGRAM").unwrap_or_else(|| process::PROGRAM.into())
+}
+
+/// The `halley` to compare with that an `argument` names.
+pub(crate) fn other_program(argument: impl Into<PathBuf>) -> Result<PathBuf, String> {
+    let path = argument.into();
+    if path.is_file() {
+        return Ok(path);
+    }
+    let (path, from) = (path.display(), env!("CARGO_MANIFEST_DIR"));
+    Err(format!(
+        "{path} is no file: give the path of a Halley, absolute or from {from}"
+    ))
+}
+
+/// The number in the variable `name` of the environment.
+pub(crate) fn number(name: &str, otherwise: u64) -> u64 {
+    std::env::var(name).map_or(otherwise, |text| {
+        let parsed = text.trim().parse();
+        parsed.unwrap_or_else(|_| panic!("{name} is {text:?}, a whole number is needed"))
+    })
 }
 
 impl Dev {
