@@ -158,3 +158,41 @@ async fn every_metric_is_on_the_page_and_the_other_way_round() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn requests_are_counted_by_their_route_whether_served_or_refused() {
+    let requests = [
+        ("POST", "/v1/publish/a", "publish", 200),
+        ("POST", "/v1/publish/", "publish", 400),
+        ("POST", "/v1/publish/a?token=a.b.c", "publish", 400),
+        ("GET", "/v1/publish?token=a.b.c", "publish", 405),
+        ("OPTIONS", "/v1/publish/a", "publish", 204),
+        ("GET", "/v1/history/a", "history", 200),
+        ("GET", "/v1/history/a?token=a.b.c", "history", 400),
+        ("DELETE", "/v1/channels/a?token=a.b.c", "channels", 400),
+        ("POST", "/demo", "demo", 405),
+        ("GET", "/halley/1/halley.js?token=a.b.c", "script", 200),
+        ("POST", "/halley.js", "script", 405),
+        ("POST", "/", "index", 405),
+        ("POST", "/v1/publisher", "none", 404),
+        ("GET", "/halley.js/", "none", 404),
+    ];
+    let node = Node::replica(&[]).await;
+    let mut expected = BTreeMap::new();
+    for (method, path, route, status) in requests {
+        let body = if method == "POST" { "1" } else { "" };
+        let request = http::request(method, node.at.http, path, &[], body);
+        let answer = http::ask(node.at.http, request).await.expect("an answer");
+        assert_eq!(answer.status, status, "{method} {path}");
+        let labels = format!("{{route=\"{route}\",status=\"{status}\"}}");
+        *expected.entry(labels).or_insert(0) += 1;
+    }
+    let answer = http::get(node.at.ops, "/metrics", &[]).await;
+    let text = String::from_utf8(answer.expect("an answer").body.to_vec()).expect("text");
+    let counted = text.lines().filter_map(|line| {
+        let sample = line.strip_prefix("halley_http_requests_total")?;
+        let (labels, count) = sample.split_once(' ')?;
+        Some((labels.to_owned(), count.parse().expect("a count")))
+    });
+    assert_eq!(counted.collect::<BTreeMap<_, u64>>(), expected);
+}

@@ -3,8 +3,6 @@
 //! Invariant: the first place that has a token counts: `Authorization`, then `token=`, then the cookie. A page that another one
 //! could have sent here never counts by its cookie.
 
-use std::sync::Arc;
-
 use halley_auth::{Caller, TOKEN_INVALID, Who, bearer};
 use halley_wire::Code;
 use hyper::{
@@ -64,13 +62,6 @@ pub(crate) fn showing(
         tells.then(|| field(parts, name)).flatten()
     })?;
     Ok(Who { address, caller })
-}
-
-/// Who asks, as was found out before.
-pub(crate) fn known(parts: &Parts) -> Who {
-    let known = parts.extensions.get::<Arc<Who>>();
-    let known = known.expect("asked before anything under /v1 is answered");
-    Who::clone(known)
 }
 
 /// Refuses a token where everybody may do everything: whoever shows it must not believe that it protects anything.

@@ -1,12 +1,13 @@
 //! Answers that are given whole: publishing, the past of channels, deleting, files. axum finds what a request is for; streams
 //! are served below it, by their carriers.
+//!
+//! Invariant: every handler under `/v1` calls [`who()`] first. No middleware does that: a layer allocates for every request.
 
 use std::sync::{Arc, LazyLock};
 
 use axum::{
     Extension, Router,
     extract::Request,
-    middleware::{Next, from_fn, map_response},
     response::{IntoResponse, Response},
     routing::{MethodRouter, delete, get, post},
 };
@@ -20,7 +21,7 @@ use crate::{
     front::{Front, check_quota},
     reject::Reject,
     script::{Script, scripts},
-    who::{self, Cookies, known},
+    who::{Cookies, who},
 };
 
 const PUBLISH: &str = "/v1/publish";
@@ -28,23 +29,28 @@ const HISTORY: &str = "/v1/history";
 const CHANNELS: &str = "/v1/channels";
 const DEMO: &str = "/demo";
 
-static ROUTER: LazyLock<Router> = LazyLock::new(router);
+/// Its name in metrics, its path prefix, and its handlers.
+type Place = (&'static str, &'static str, fn() -> MethodRouter);
 
-/// What a place is called in metrics.
-#[derive(Clone, Copy, Debug)]
-struct Label(&'static str);
+/// Paths that are served with everything below them.
+const PLACES: [Place; 4] = [
+    ("publish", PUBLISH, || post(publish)),
+    ("history", HISTORY, || get(history)),
+    ("channels", CHANNELS, || delete(forget)),
+    ("demo", DEMO, || get(demo)),
+];
+
+static ROUTER: LazyLock<Router> = LazyLock::new(router);
 
 /// The answer to a request, and what its place is called.
 pub(crate) async fn answer(
     front: &Arc<Front>,
     mut request: Request,
 ) -> (&'static str, Result<Answer, Reject>) {
-    let method = request.method().clone();
+    let (method, label) = (request.method().clone(), label(request.uri().path()));
     request.extensions_mut().insert(Arc::clone(front));
     let Ok(mut answer) = ROUTER.clone().call(request).await;
-    let extensions = answer.extensions_mut();
-    let label = extensions.remove().map_or("none", |Label(label)| label);
-    if let Some(reject) = extensions.remove::<Reject>() {
+    if let Some(reject) = answer.extensions_mut().remove::<Reject>() {
         return (label, Err(reject));
     }
     if answer.status() == StatusCode::METHOD_NOT_ALLOWED {
@@ -61,42 +67,31 @@ fn router() -> Router {
         let handler = get(async move |front, request| file(script, front, request).await);
         files.route(path, handler)
     });
-    Router::new()
-        .merge(place("publish", PUBLISH, api(post(publish))))
-        .merge(place("history", HISTORY, api(get(history))))
-        .merge(place("channels", CHANNELS, api(delete(forget))))
-        .merge(place("demo", DEMO, get(demo)))
-        .merge(labelled("script", files))
-        .merge(labelled("index", Router::new().route("/", get(index))))
+    let places = PLACES.iter().fold(files, |router, (_, path, methods)| {
+        router
+            .route(path, methods())
+            .route(&format!("{path}/"), methods())
+            .route(&format!("{path}/{{*rest}}"), methods())
+    });
+    // Until it is given its state, axum builds a handler's service anew for every request.
+    places
+        .route("/", get(index))
         .fallback(nothing)
+        .with_state(())
 }
 
-/// A path and everything below it.
-fn place(label: &'static str, path: &str, methods: MethodRouter) -> Router {
-    let router = Router::new()
-        .route(path, methods.clone())
-        .route(&format!("{path}/"), methods.clone())
-        .route(&format!("{path}/{{*rest}}"), methods);
-    labelled(label, router)
-}
-
-fn labelled(label: &'static str, router: Router) -> Router {
-    router.route_layer(map_response(move |mut answer: Response| async move {
-        answer.extensions_mut().insert(Label(label));
-        answer
-    }))
-}
-
-/// What holds for all of the interface for programs.
-fn api(methods: MethodRouter) -> MethodRouter {
-    methods.route_layer(from_fn(async |request: Request, next: Next| {
-        let (mut parts, body) = request.into_parts();
-        let front: Option<&Arc<Front>> = parts.extensions.get();
-        let front = Arc::clone(front.expect("every request comes with it"));
-        let who = who::who(&front, &parts, Cookies::Count)?;
-        parts.extensions.insert(Arc::new(who));
-        Ok::<_, Reject>(next.run(Request::from_parts(parts, body)).await)
-    }))
+/// What the place of `path` is called in metrics.
+fn label(path: &str) -> &'static str {
+    let is_in = |place| {
+        let rest = path.strip_prefix(place);
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    };
+    match PLACES.iter().find(|(_, place, _)| is_in(place)) {
+        Some((label, ..)) => label,
+        None if path == "/" => "index",
+        None if scripts().any(|(script, _)| script == path) => "script",
+        None => "none",
+    }
 }
 
 /// A refusal is made an answer of where all answers are finished.
@@ -117,10 +112,10 @@ fn below<'a>(parts: &'a Parts, place: &str) -> &'a str {
 
 async fn publish(Extension(front): Given, request: Request) -> Result<Answer, Reject> {
     let (parts, body) = request.into_parts();
+    let who = who(&front, &parts, Cookies::Count)?;
     front.cors().check_page(&parts)?;
     check_quota(&parts)?;
     let body = body::read(&front, &parts, body).await?;
-    let who = known(&parts);
     match below(&parts, PUBLISH) {
         "" => endpoint::publish::json(&front, &who, &parts.headers, body).await,
         path => endpoint::publish::single(&front, &who, &parts.headers, path, body).await,
@@ -130,14 +125,16 @@ async fn publish(Extension(front): Given, request: Request) -> Result<Answer, Re
 async fn history(Extension(front): Given, request: Request) -> Result<Answer, Reject> {
     // Who lets go of a body does not see its client leave.
     let (parts, _body) = request.into_parts();
+    let who = who(&front, &parts, Cookies::Count)?;
     check_quota(&parts)?;
-    endpoint::history::history(&front, &known(&parts), &parts, below(&parts, HISTORY)).await
+    endpoint::history::history(&front, &who, &parts, below(&parts, HISTORY)).await
 }
 
 async fn forget(Extension(front): Given, request: Request) -> Result<Answer, Reject> {
     let (parts, _body) = request.into_parts();
+    let who = who(&front, &parts, Cookies::Count)?;
     check_quota(&parts)?;
-    endpoint::channels::delete(&front, &known(&parts), below(&parts, CHANNELS)).await
+    endpoint::channels::delete(&front, &who, below(&parts, CHANNELS)).await
 }
 
 async fn file(script: Script, Extension(front): Given, request: Request) -> Result<Answer, Reject> {
