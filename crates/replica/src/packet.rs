@@ -84,7 +84,7 @@ impl Packet {
 
 #[cfg(test)]
 mod tests {
-    use halley_shard::Command;
+    use halley_shard::{ChannelName, Command, Content, Origin, ProducerId, Publication, Stamp};
 
     use super::*;
 
@@ -93,6 +93,30 @@ mod tests {
         let again = packets.iter().flat_map(|packet| packet.commands.iter());
         assert!(again.eq(commands), "all of them, in order");
         packets.iter().map(|packet| packet.commands.len()).collect()
+    }
+
+    #[test]
+    fn one_other_command_among_publishes_is_noticed() {
+        let publish = codec::encode_command(&Command::Publish {
+            stamp: Stamp {
+                producer: ProducerId([1; 16]),
+                sequence: 1,
+                previous: None,
+                origin: Origin::Node,
+            },
+            publications: vec![Publication {
+                channel: ChannelName::parse("/a").expect("a name"),
+                content: Content::default(),
+                key: None,
+            }],
+        });
+        let only_publishes = |commands| Packet::cut(commands).all(|it| it.only_publishes());
+        assert!(only_publishes(vec![publish.clone(); 3]));
+        for place in 0..3 {
+            let mut commands = vec![publish.clone(); 3];
+            commands[place] = codec::encode_command(&Command::Tick);
+            assert!(!only_publishes(commands), "at {place}");
+        }
     }
 
     #[test]
