@@ -7,7 +7,7 @@ mod command;
 mod numbered;
 mod submission;
 
-use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use halley_env::Env;
@@ -185,7 +185,7 @@ impl Publisher {
         publications: Vec<Publication>,
         deadline: Duration,
     ) -> Vec<PublishResult> {
-        let count = publications.len();
+        let (count, start) = (publications.len(), self.env.clock.monotonic());
         let publishing = async {
             let (cluster, ends) = match self.begin(deadline).await {
                 Ok(begun) => begun,
@@ -215,7 +215,9 @@ impl Publisher {
             });
             results.collect()
         };
-        let results = self.measured(publishing).await;
+        let results = publishing.await;
+        let took = self.env.clock.monotonic().saturating_sub(start);
+        self.took.record(took.as_secs_f64());
         results.iter().for_each(|result| self.count(result));
         results
     }
@@ -273,6 +275,17 @@ impl Publisher {
         (cluster, ends): (Cluster, Duration),
         publications: Vec<Publication>,
     ) -> Vec<PublishResult> {
+        let to = |shard, share| {
+            let submission = Submission {
+                cluster,
+                shard,
+                ends,
+            };
+            self.publish_to(client, submission, share)
+        };
+        if let [one] = &publications[..] {
+            return to(cluster.shards.shard_of(one.channel.hash64()), publications).await;
+        }
         let mut places = Vec::with_capacity(publications.len());
         let mut shares = vec![Vec::new(); usize::from(cluster.shards.get())];
         for publication in publications {
@@ -281,26 +294,9 @@ impl Publisher {
             places.push(shard);
             share.push(publication);
         }
-        let submissions = cluster
-            .shards
-            .ids()
-            .zip(shares)
-            .map(|(shard, share)| async move {
-                if share.is_empty() {
-                    return Vec::new().into_iter();
-                }
-                let (count, submission) = (
-                    share.len(),
-                    Submission {
-                        cluster,
-                        shard,
-                        ends,
-                    },
-                );
-                let command = |stamp| self.publishing(client, stamp, share);
-                let reply = self.submit_minted(&submission, command).await;
-                results_of(reply, count, &submission).into_iter()
-            });
+        let submissions = cluster.shards.ids().zip(shares);
+        let submissions =
+            submissions.map(async |(shard, share)| to(shard, share).await.into_iter());
         let mut results = join_all(submissions).await;
         let in_order = places.into_iter().map(|shard| {
             let of_shard = &mut results[usize::from(shard.get())];
@@ -309,6 +305,22 @@ impl Publisher {
                 .expect("as many results as publications of the shard")
         });
         in_order.collect()
+    }
+
+    /// Publishes what belongs to one shard.
+    async fn publish_to(
+        &self,
+        client: ClientAddress,
+        submission: Submission,
+        publications: Vec<Publication>,
+    ) -> Vec<PublishResult> {
+        let count = publications.len();
+        if count == 0 {
+            return Vec::new();
+        }
+        let command = |stamp| self.publishing(client, stamp, publications);
+        let reply = self.submit_minted(&submission, command).await;
+        results_of(reply, count, &submission)
     }
 
     /// The cluster, and when `deadline` ends.
@@ -324,14 +336,6 @@ impl Publisher {
                 Err(LogError::NoLeader { shard: ShardId::new(0) })
             }
         }
-    }
-
-    async fn measured<T>(&self, publishing: impl Future<Output = T>) -> T {
-        let start = self.env.clock.monotonic();
-        let result = publishing.await;
-        let took = self.env.clock.monotonic().saturating_sub(start);
-        self.took.record(took.as_secs_f64());
-        result
     }
 
     fn count(&self, result: &PublishResult) {

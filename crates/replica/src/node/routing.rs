@@ -64,18 +64,18 @@ impl Node {
         deadline: Duration,
         queued: Duration,
     ) -> Vec<Result<Reply, LogError>> {
-        let mut results = Vec::with_capacity(commands.len());
-        let packets = Packet::cut(commands).map(async |packet| {
+        let route = async |packet: Packet| {
             let count = packet.commands.len();
-            (count, self.route(id, packet, deadline, queued).await)
-        });
-        for (count, routed) in join_all(packets).await {
-            match routed {
-                Ok(each) => results.extend(each),
-                Err(error) => results.extend(std::iter::repeat_n(Err(error), count)),
-            }
+            let routed = self.route(id, packet, deadline, queued).await;
+            routed.unwrap_or_else(|error| vec![Err(error); count])
+        };
+        let count = commands.len();
+        let mut packets = Packet::cut(commands).peekable();
+        if let Some(only) = packets.next_if(|first| first.commands.len() == count) {
+            return route(only).await;
         }
-        results
+        let each = join_all(packets.map(route)).await;
+        each.into_iter().flatten().collect()
     }
 
     /// The same of one command.
