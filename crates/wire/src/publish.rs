@@ -64,6 +64,18 @@ pub fn check(form: PublishForm, limits: &Limits) -> Result<Publication, Rejectio
             format!("channel {:?}: {error}", shorten(&form.channel)),
         )
     })?;
+    check_for(channel, form, limits)
+}
+
+/// As [`check`], for a `channel` that is parsed already; `form.channel` is not read.
+///
+/// # Errors
+/// Those of [`check`] other than `channel_invalid`.
+pub fn check_for(
+    channel: ChannelName,
+    form: PublishForm,
+    limits: &Limits,
+) -> Result<Publication, Rejection> {
     let event_type = form
         .event_type
         .map(|text| event_type(text, limits.type_bytes));

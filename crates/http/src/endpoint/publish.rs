@@ -11,7 +11,7 @@ use halley_wire::{
     Rejection,
     answer::{ResultForm, result, results},
     cursor::format,
-    publish::{PublishForm, channels_named, check, parse_json},
+    publish::{PublishForm, channels_named, check, check_for, parse_json},
     request::channel_in_path,
 };
 use hyper::{HeaderMap, StatusCode, header::CONTENT_TYPE};
@@ -38,7 +38,7 @@ pub(crate) async fn single(
     let channel = channel_in_path(path)?;
     let fields = Fields::read(headers)?;
     let form = PublishForm {
-        channel: channel.as_str().to_owned(),
+        channel: String::new(),
         data,
         content_type: fields::text(headers, &CONTENT_TYPE)?,
         event_type: fields.event_type,
@@ -46,10 +46,12 @@ pub(crate) async fn single(
         headers: fields.headers,
         key: fields.key,
         producer: fields.producer,
-        subject: None,
+        subject: who.caller.subject().map(str::to_owned),
     };
     let notice = fields::notice(&form);
-    let mut answer = one(front, who, form).await?;
+    front.admit_publish()?;
+    let publication = check_for(channel, form, &front.config().limits)?;
+    let mut answer = answer_one(store(front, who, publication).await?)?;
     if let Some(notice) = notice {
         answer.headers_mut().insert(NOTICE, notice);
     }
@@ -71,7 +73,8 @@ pub(crate) async fn json(
         return many(front, who, &body, items).await;
     }
     let form = items.pop().expect("what is no array is one object")?;
-    one(front, who, form).await
+    front.admit_publish()?;
+    answer_one(stored(front, who, form).await?)
 }
 
 /// Publishes one event; a refused one is in the result, unless nothing was tried.
@@ -80,7 +83,11 @@ pub(crate) async fn stored(
     who: &Who,
     form: PublishForm,
 ) -> Result<ResultForm, Reject> {
-    let publication = checked(front, who, form)?;
+    store(front, who, checked(front, who, form)?).await
+}
+
+/// As [`stored`], for an event that is checked.
+async fn store(front: &Front, who: &Who, publication: Publication) -> Result<ResultForm, Reject> {
     let wanted = Interest::Channel(publication.channel.clone());
     let allowed = front.access().allow(&who.caller, Verb::Publish, &wanted);
     allowed.await?;
@@ -104,9 +111,7 @@ fn checked(front: &Front, who: &Who, form: PublishForm) -> Result<Publication, R
     check(PublishForm { subject, ..form }, &front.config().limits)
 }
 
-async fn one(front: &Front, who: &Who, form: PublishForm) -> Result<Answer, Reject> {
-    front.admit_publish()?;
-    let form = stored(front, who, form).await?;
+fn answer_one(form: ResultForm) -> Result<Answer, Reject> {
     match form.outcome {
         Ok(_) => Ok(whole(StatusCode::OK, JSON, result(&form))),
         Err(rejection) => Err(rejection.into()),

@@ -288,11 +288,14 @@ async fn a_request_that_comes_while_going_down_is_answered() {
     let drained = tokio::spawn(node.server.drain(Duration::from_secs(3_600)));
     // What says nothing is closed, what has begun to speak is heard out.
     assert!(idle.closed().await);
+    let mut json = crate::harness::Client::to(address).await;
+    json.send(b"POST /v1/publish HTTP/1.1\r\nhost: a\r\ncontent-length: 25\r\n\r\n{\"channel\":\"/a\",\"data\":1}")
+        .await;
     busy.send(b"content-length: 1\r\n\r\n1").await;
     let mut late = crate::harness::Client::to(address).await;
     late.send(b"POST /v1/publish/a HTTP/1.1\r\nhost: a\r\ncontent-length: 1\r\n\r\n1")
         .await;
-    for client in [&mut busy, &mut late] {
+    for client in [&mut busy, &mut late, &mut json] {
         let answer = client.answer().await;
         assert_eq!((answer.status, &*answer.code()), (503, "draining"));
         assert_eq!(answer.header("connection"), "close");

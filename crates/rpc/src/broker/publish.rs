@@ -78,11 +78,15 @@ pub(super) async fn batch(
     }
     let names: Vec<_> = request.events.iter().map(|it| it.channel.clone()).collect();
     let item = |event: v1::PublishRequest| {
+        let mut channel = event.channel.clone();
+        let publication = check(broker, who, event);
         // A name that is none has no order to keep.
-        let name = ChannelName::parse(&event.channel);
+        if publication.is_err() && ChannelName::parse(&channel).is_err() {
+            channel.clear();
+        }
         BatchItem {
-            channel: name.map_or_else(|_| String::new(), |name| name.as_str().to_owned()),
-            publication: check(broker, who, event),
+            channel,
+            publication,
         }
     };
     let mut batch: Vec<_> = request.events.into_iter().map(item).collect();

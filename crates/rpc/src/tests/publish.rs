@@ -123,6 +123,7 @@ async fn a_batch_is_answered_event_by_event() {
         json("/b", "1"),
         json("/a", "2"),
         json("no", "1"),
+        json("no", "2"),
         json("/b", "2"),
     ];
     let request = v1::PublishBatchRequest { events };
@@ -143,6 +144,7 @@ async fn a_batch_is_answered_event_by_event() {
         "/a body_invalid",
         "/b 1",
         "/a aborted",
+        "no channel_invalid",
         "no channel_invalid",
         "/b 2",
     ];
