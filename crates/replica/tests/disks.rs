@@ -60,6 +60,15 @@ async fn publish_until(cluster: &Cluster, at: usize, most: Duration, done: impl 
     assert!(published.is_ok(), "not within {most:?}");
 }
 
+/// Publishes at `at` for 1.5 s without waiting for answers. Every event must be stored.
+async fn publish_each_millisecond(cluster: &Cluster, at: usize) {
+    let publishes = (0..1_500).map(async |ms| {
+        tokio::time::sleep(Duration::from_millis(ms)).await;
+        cluster.publish(at, 1).await
+    });
+    futures_util::future::join_all(publishes).await;
+}
+
 /// Publishes at `at` until a replica has two other snapshots than now.
 async fn renew_snapshots(cluster: &Cluster, index: usize, at: usize, most: Duration) {
     let old: Vec<PathBuf> = cluster.snapshots(index);
@@ -318,18 +327,62 @@ async fn no_publish_is_refused_for_one_full_disk_that_leads_or_is_elected() {
     for seed in cluster::seeds(140..146) {
         let cluster = three(seed).await;
         let full = cluster.leader().await;
-        let publish_for_a_while = async || {
-            let publishes = (0..1_500).map(async |ms| {
-                tokio::time::sleep(Duration::from_millis(ms)).await;
-                cluster.publish(full, 1).await
-            });
-            futures_util::future::join_all(publishes).await;
-        };
         fill(&cluster.places[full].disk, 3 * 1024 * 1024);
-        publish_for_a_while().await;
+        publish_each_millisecond(&cluster, full).await;
         let next = cluster.leader().await;
         assert_ne!(next, full);
         cluster.net.silence(&cluster.address(next));
-        publish_for_a_while().await;
+        publish_each_millisecond(&cluster, full).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_publish_is_refused_when_a_leaders_disk_fills_again_in_one_term() {
+    let cluster = three(146).await;
+    let (leader, term) = (cluster.leader().await, cluster.term().await);
+    // The first time the others are full before it, so it keeps the shard.
+    for index in [(leader + 1) % 3, (leader + 2) % 3, leader] {
+        fill(&cluster.places[index].disk, 3 * 1024 * 1024);
+        tokio::time::sleep(Duration::from_secs(3)).await;
+    }
+    let refused = cluster.publish_to(leader, "/a", 1).await;
+    let why = refused.expect_err("no disk has room").to_string();
+    assert!(why.contains("the disk"), "{why}");
+    for index in [leader, (leader + 1) % 3, (leader + 2) % 3] {
+        cluster.places[index].disk.set_capacity(1 << 40);
+        tokio::time::sleep(Duration::from_secs(3)).await;
+    }
+    assert_eq!(cluster.term().await, term);
+
+    fill(&cluster.places[leader].disk, 3 * 1024 * 1024);
+    publish_each_millisecond(&cluster, leader).await;
+    assert_ne!(cluster.leader().await, leader);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_log_is_kept_for_a_follower_while_an_old_snapshot_is_freed() {
+    for is_freed in [false, true] {
+        let mut cluster = three(147).await;
+        let leader = cluster.leader().await;
+        let (behind, most) = ((leader + 1) % 3, Duration::from_secs(60));
+        let hang = cluster.places[leader].hang.clone();
+        renew_snapshots(&cluster, leader, leader, most).await;
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        cluster.stop(behind).await;
+        for holds in [false, true] {
+            hang.hold_snapshots(holds);
+            let before = cluster.snapshots(leader);
+            let has_another = || cluster.snapshots(leader) != before;
+            publish_until(&cluster, leader, most, has_another).await;
+            tokio::time::sleep(Duration::from_secs(2)).await;
+        }
+        hang.hold_snapshots(!is_freed);
+        tokio::time::sleep(Duration::from_secs(5)).await;
+
+        cluster.start(behind).await;
+        cluster.served(behind).await;
+        let sent = cluster.net.snapshots(&cluster.address(behind));
+        assert_eq!(sent > 0, is_freed, "{sent} snapshots were sent");
+        cluster.assert_nobody_ended();
     }
 }

@@ -222,3 +222,29 @@ async fn a_leader_stays_whose_line_to_a_follower_is_full() {
     sleep(seconds(30)).await;
     assert_eq!(cluster.leaders(0).await, before);
 }
+
+#[tokio::test(start_paused = true)]
+async fn leaderships_are_spread_past_a_replica_that_lags() {
+    // Either may be the first that is considered.
+    for (slow, back) in [(3, 4), (4, 3)] {
+        let mut cluster = Cluster::spread(5, 98).await;
+        cluster.stop(slow).await;
+        cluster.stop(back).await;
+        // More entries in each shard than a new leader may lack.
+        for _ in 0..1_100 {
+            assert!(cluster.stores(0).await);
+        }
+        cluster.net.slow_down(&cluster.address(slow), seconds(600));
+        cluster.start(slow).await;
+        cluster.start(back).await;
+        sleep(seconds(30)).await;
+        let leaders = cluster.leaders(0).await;
+        let leads = |node: usize| {
+            let name = &cluster.places[node].name;
+            leaders.iter().any(|(leader, _)| leader == name)
+        };
+        assert!(leads(back) && !leads(slow), "{leaders:?}");
+        cluster.net.heal();
+        cluster.all_lead().await;
+    }
+}

@@ -16,12 +16,18 @@ use tokio::sync::watch;
 pub(crate) struct Hang {
     hangs: watch::Sender<bool>,
     sync_ms: Arc<AtomicU64>,
+    holds_snapshots: watch::Sender<bool>,
 }
 
 impl Hang {
     /// The log writes all that waits so long after the first of it came.
     pub(crate) fn delay_syncs(&self, ms: u64) {
         self.sync_ms.store(ms, Relaxed);
+    }
+
+    /// Snapshots are written, but their writers do not return meanwhile, as when freeing an old one takes long.
+    pub(crate) fn hold_snapshots(&self, holds: bool) {
+        self.holds_snapshots.send_replace(holds);
     }
 
     pub(crate) fn set(&self, hangs: bool) {
@@ -81,5 +87,13 @@ impl Spawn for Hang {
         }
         let done = self.later(work);
         Box::pin(async move { done.await.expect("it does not panic") })
+    }
+
+    fn unhurried(&self, _: &'static str, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()> {
+        let (done, mut holds) = (self.blocking(work), self.holds_snapshots.subscribe());
+        Box::pin(async move {
+            done.await;
+            let _released_or_ended = holds.wait_for(|holds| !holds).await;
+        })
     }
 }
