@@ -139,7 +139,10 @@ fn compare(devs: &mut [Dev; 2], row: Row, runtime: &Runtime, time: Duration) -> 
         let begin = Instant::now();
         match full(&mut lanes[side], in_flight, TURN) {
             Ok(published) => (published.messages as f64, begin.elapsed().as_secs_f64()),
-            Err(error) => panic!("{name}, the {} program: {error}", ["first", "second"][side]),
+            Err(error) => panic!(
+                "{name}, the {} program: {error}",
+                ["measured", "other"][side]
+            ),
         }
     };
     let _warming = [turn(0), turn(1)];
@@ -152,6 +155,13 @@ fn compare(devs: &mut [Dev; 2], row: Row, runtime: &Runtime, time: Duration) -> 
             sums[side] = (sums[side].0 + count, sums[side].1 + seconds);
         }
         ratios.push(rates[0] / rates[1]);
+    }
+    for dev in devs {
+        let before = dev.names();
+        dev.put_first(at);
+        if dev.names() != before {
+            println!("{name}: a leader changed, so this row compares different roles");
+        }
     }
     let [rate, other] = sums.map(|(count, seconds)| count / seconds);
     Compared {
