@@ -361,7 +361,7 @@ async fn no_publish_is_refused_when_a_leaders_disk_fills_again_in_one_term() {
 
 #[tokio::test(start_paused = true)]
 async fn the_log_is_kept_for_a_follower_while_an_old_snapshot_is_freed() {
-    for is_freed in [false, true] {
+    for is_still_freeing in [true, false] {
         let mut cluster = three(147).await;
         let leader = cluster.leader().await;
         let (behind, most) = ((leader + 1) % 3, Duration::from_secs(60));
@@ -369,6 +369,7 @@ async fn the_log_is_kept_for_a_follower_while_an_old_snapshot_is_freed() {
         renew_snapshots(&cluster, leader, leader, most).await;
         tokio::time::sleep(Duration::from_secs(2)).await;
         cluster.stop(behind).await;
+        // The follower misses two snapshots. The writer of the second is held.
         for holds in [false, true] {
             hang.hold_snapshots(holds);
             let before = cluster.snapshots(leader);
@@ -376,13 +377,13 @@ async fn the_log_is_kept_for_a_follower_while_an_old_snapshot_is_freed() {
             publish_until(&cluster, leader, most, has_another).await;
             tokio::time::sleep(Duration::from_secs(2)).await;
         }
-        hang.hold_snapshots(!is_freed);
+        hang.hold_snapshots(is_still_freeing);
         tokio::time::sleep(Duration::from_secs(5)).await;
 
         cluster.start(behind).await;
         cluster.served(behind).await;
         let sent = cluster.net.snapshots(&cluster.address(behind));
-        assert_eq!(sent > 0, is_freed, "{sent} snapshots were sent");
+        assert_eq!(sent == 0, is_still_freeing, "{sent} snapshots were sent");
         cluster.assert_nobody_ended();
     }
 }

@@ -230,7 +230,7 @@ async fn leaderships_are_spread_past_a_replica_that_lags() {
         let mut cluster = Cluster::spread(5, 98).await;
         cluster.stop(slow).await;
         cluster.stop(back).await;
-        // More entries in each shard than a new leader may lack.
+        // More entries in each shard than a new leader may lack (`KEEP_ENTRIES`).
         for _ in 0..1_100 {
             assert!(cluster.stores(0).await);
         }

@@ -38,6 +38,7 @@ pub(crate) async fn single(
     let channel = channel_in_path(path)?;
     let fields = Fields::read(headers)?;
     let form = PublishForm {
+        // `check_for` is given the parsed name instead.
         channel: String::new(),
         data,
         content_type: fields::text(headers, &CONTENT_TYPE)?,
@@ -51,7 +52,7 @@ pub(crate) async fn single(
     let notice = fields::notice(&form);
     front.admit_publish()?;
     let publication = check_for(channel, form, &front.config().limits)?;
-    let mut answer = answer_one(store(front, who, publication).await?)?;
+    let mut answer = answer_one(store_checked(front, who, publication).await?)?;
     if let Some(notice) = notice {
         answer.headers_mut().insert(NOTICE, notice);
     }
@@ -83,11 +84,15 @@ pub(crate) async fn stored(
     who: &Who,
     form: PublishForm,
 ) -> Result<ResultForm, Reject> {
-    store(front, who, checked(front, who, form)?).await
+    store_checked(front, who, checked(front, who, form)?).await
 }
 
 /// As [`stored`], for an event that is checked.
-async fn store(front: &Front, who: &Who, publication: Publication) -> Result<ResultForm, Reject> {
+async fn store_checked(
+    front: &Front,
+    who: &Who,
+    publication: Publication,
+) -> Result<ResultForm, Reject> {
     let wanted = Interest::Channel(publication.channel.clone());
     let allowed = front.access().allow(&who.caller, Verb::Publish, &wanted);
     allowed.await?;

@@ -460,6 +460,13 @@ async fn each_event_of_a_batch_needs_its_right_and_keys_are_a_subject_s_own() {
             (&result["offset"], &result["duplicate"]),
             (&json!(offset), &json!(duplicate))
         );
+        // A user's keys are the same in JSON.
+        let body = r#"{"channel":"/a","data":1,"key":"k"}"#;
+        let again = node.post("/v1/publish", who, body).await.json();
+        assert_eq!(
+            (&again["offset"], &again["duplicate"]),
+            (&json!(offset), &json!(true))
+        );
     }
 }
 
