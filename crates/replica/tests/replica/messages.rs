@@ -1,12 +1,11 @@
 //! How much replicas say to each other for one publish.
 
-mod cluster;
-
 use std::time::Duration;
 
-use cluster::Cluster;
 use halley_shard::{ChannelName, Interest, ShardId};
 use tokio::time::Instant;
+
+use crate::cluster::Cluster;
 
 const PUBLISHES: u64 = 50;
 

@@ -1,7 +1,5 @@
 //! Replicas on disks in memory and a network in memory, under paused time.
 
-#![allow(dead_code, reason = "each test program uses a part of it")]
-
 mod hang;
 mod leaders;
 pub(crate) mod net;

@@ -1,13 +1,12 @@
 //! The replicated log passes the seam's suite: alone, as one of three, and while replicas come and go.
 
-mod cluster;
-
 use std::{cell::RefCell, rc::Rc, sync::Arc, time::Duration};
 
-use cluster::Cluster;
 use tokio::sync::Mutex;
 
 use halley_log::conformance::{self, SHORT_FEED, Subject, Wanted};
+
+use crate::cluster::{self, Cluster};
 
 async fn started(count: usize, wanted: Wanted, seed: u64) -> Cluster {
     let mut cluster = Cluster::new(count, seed);

@@ -1,15 +1,14 @@
 //! Many commands at a time: few entries, each command stored once and in its place, wherever they set out.
 
-mod cluster;
-
 use std::{ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use cluster::Cluster;
 use halley_log::{LogError, ShardLog};
 use halley_shard::{
     ChannelName, Content, Origin, ProducerId, Publication, Reply, ShardId, Stamp, codec,
 };
+
+use crate::cluster::{self, Cluster};
 
 const SHARD: ShardId = ShardId::new(0);
 const DEADLINE: Duration = Duration::from_secs(30);

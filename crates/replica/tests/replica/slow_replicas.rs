@@ -1,14 +1,13 @@
 //! Replicas whose disks or lines work, but slowly.
 
-mod cluster;
-
 use std::time::Duration;
 
-use cluster::Cluster;
 use futures_util::future::join_all;
 use halley_log::ShardLog as _;
 use halley_shard::ShardCount;
 use tokio::time::{Instant, sleep};
+
+use crate::cluster::{self, Cluster};
 
 const MIB: usize = 1024 * 1024;
 /// Bytes of a large event.

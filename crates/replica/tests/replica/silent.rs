@@ -1,14 +1,13 @@
 //! How long publishers wait where a replica's machine is gone, so that what is sent there gets neither answer nor error.
 
-mod cluster;
-
 use std::time::Duration;
 
-use cluster::Cluster;
 use futures_util::future::join_all;
 use halley_log::limits::CURRENT_EVERY;
 use halley_replica::Timing;
 use tokio::time::{Instant, sleep};
+
+use crate::cluster::Cluster;
 
 /// `count` replicas of one shard, whose syncs take some time, and its leader.
 async fn running(count: usize, seed: u64) -> (Cluster, usize) {

@@ -1,7 +1,5 @@
 //! What replicas tell people while something is amiss, and once it is not.
 
-mod cluster;
-
 use std::{
     fmt,
     sync::{
@@ -11,13 +9,14 @@ use std::{
     time::Duration,
 };
 
-use cluster::Cluster;
 use halley_env::Disk as _;
 use tracing::{
     Event, Metadata, Subscriber,
     field::{Field, Visit},
     span,
 };
+
+use crate::cluster::Cluster;
 
 /// Counts the lines of the log that have `text`.
 struct Counting {

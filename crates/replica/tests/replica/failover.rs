@@ -1,12 +1,11 @@
 //! How soon another replica leads where the leader's process has ended, and that it stays where it has not.
 
-mod cluster;
-
 use std::time::Duration;
 
-use cluster::Cluster;
 use halley_replica::Timing;
 use tokio::time::Instant;
+
+use crate::cluster::{self, Cluster};
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_whose_process_has_ended_is_replaced_before_it_would_be_missed() {

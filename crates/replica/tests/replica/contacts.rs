@@ -1,12 +1,11 @@
 //! Replicas that all run, of which some do not reach some others: firewalls, names that lead elsewhere, broken links.
 
-mod cluster;
-
 use std::time::Duration;
 
-use cluster::{Cluster, Seeded};
 use halley_env::Rng as _;
 use tokio::time::sleep;
+
+use crate::cluster::{self, Cluster, Seeded};
 
 /// By then, leaders have moved and are spread again.
 const SETTLED: Duration = Duration::from_secs(30);

@@ -1,17 +1,16 @@
 //! What a replica keeps on its disk while another one lags, and where the disk is nearly full, damaged or an old copy.
 
-mod cluster;
-
 use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
 
-use cluster::Cluster;
 use halley_env::{Disk as _, MemoryDisk};
 use halley_log::ShardLog as _;
 use halley_replica::{DiskBounds, Keeping};
 use halley_shard::{Retention, Settings};
+
+use crate::cluster::{self, Cluster};
 
 /// Bytes of an event's data.
 const EVENT_BYTES: usize = 4_000;

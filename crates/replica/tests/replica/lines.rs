@@ -1,16 +1,15 @@
 //! Lines between replicas that carry less than is published.
 
-mod cluster;
-
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster::Cluster;
 use halley_log::LogError;
 use halley_shard::{
     ChannelName, Content, Origin, ProducerId, Publication, Reply, ShardId, Stamp, codec,
 };
 use tokio::time::{Instant, sleep, timeout};
+
+use crate::cluster::{self, Cluster};
 
 /// Each such event is an entry of its own.
 const LARGE: usize = 200_000;

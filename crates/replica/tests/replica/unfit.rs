@@ -1,12 +1,11 @@
 //! A replica that runs and answers, but whose disk hangs or whose clock is wrong, for as long as a test lasts.
 
-mod cluster;
-
 use std::{sync::atomic::Ordering, time::Duration};
 
-use cluster::Cluster;
 use halley_log::ShardLog as _;
 use tokio::time::{Instant, sleep};
+
+use crate::cluster::Cluster;
 
 /// Publishes to every shard at `node` for so many seconds.
 async fn publish_for(cluster: &Cluster, node: usize, seconds: u64) {

@@ -1,12 +1,11 @@
 //! How often a replica looks at its disk and its logs.
 
-mod cluster;
-
 use std::time::Duration;
 
-use cluster::Cluster;
 use halley_replica::DiskBounds;
 use tokio::time::{sleep, timeout};
+
+use crate::cluster::Cluster;
 
 const MB: u64 = 1024 * 1024;
 const SECONDS: u64 = 10;

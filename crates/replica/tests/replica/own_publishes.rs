@@ -1,14 +1,13 @@
 //! Publishing through a follower, and reading there next without a cursor.
 
-mod cluster;
-
 use std::time::Duration;
 
-use cluster::Cluster;
 use futures_util::FutureExt as _;
 use halley_log::{HistoryStart, ReadAnswer, ReadQuery, ShardLog as _, follow::Down};
 use halley_shard::{Budget, ChannelName, Command, Interest, Revision, ShardId, codec};
 use tokio::time::Instant;
+
+use crate::cluster::Cluster;
 
 const SHARD: ShardId = ShardId::new(0);
 const DEADLINE: Duration = Duration::from_secs(10);

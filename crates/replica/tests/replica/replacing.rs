@@ -1,14 +1,13 @@
 //! A node takes the place of another while a second thing goes wrong: no majority is lost, and the change ends.
 
-mod cluster;
-
 use std::time::Duration;
 
-use cluster::{Cluster, Seeded};
 use halley_env::Rng as _;
 use halley_log::{ClusterStatus, Standing};
 use halley_shard::ChannelName;
 use tokio::time::{Instant, sleep};
+
+use crate::cluster::{self, Cluster, Seeded};
 
 /// Longer than anything takes that nodes do by themselves here.
 const PATIENCE: Duration = Duration::from_secs(180);

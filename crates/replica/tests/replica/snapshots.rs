@@ -1,15 +1,14 @@
 //! How often snapshots come, and what a lone replica still has when one is damaged.
 
-mod cluster;
-
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
     time::Duration,
 };
 
-use cluster::Cluster;
 use halley_shard::{Retention, Settings};
+
+use crate::cluster::Cluster;
 
 /// Bytes of an event's data.
 const EVENT_BYTES: usize = 2_000;

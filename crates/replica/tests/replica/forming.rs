@@ -1,7 +1,5 @@
 //! Clusters form, answer, and go on after restarts.
 
-mod cluster;
-
 use std::{
     net::IpAddr,
     path::PathBuf,
@@ -12,10 +10,11 @@ use std::{
     time::Duration,
 };
 
-use cluster::Cluster;
 use halley_env::{Disk as _, MemoryDisk};
 use halley_log::{PublishError, Publisher, Standing};
 use halley_shard::{ChannelName, Content, IdempotencyKey, Publication, ShardId, Shares, level};
+
+use crate::cluster::{self, Cluster};
 
 /// Publishers so far: each has ids of its own.
 static PUBLISHERS: AtomicU64 = AtomicU64::new(0);

@@ -1,0 +1,21 @@
+//! Replicas in one process, with disks, cables and clocks that the tests control.
+//!
+//! They are one program because each program would compile the cluster, and its share of openraft, anew.
+
+mod cluster;
+mod conformance;
+mod contacts;
+mod disks;
+mod failover;
+mod forming;
+mod lines;
+mod messages;
+mod own_publishes;
+mod pace;
+mod packets;
+mod replacing;
+mod silent;
+mod slow_replicas;
+mod snapshots;
+mod telling;
+mod unfit;
