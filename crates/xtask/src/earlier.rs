@@ -47,7 +47,7 @@ pub(crate) fn program() -> anyhow::Result<Option<PathBuf>> {
         .arg(&source))?;
     fs::remove_file(&archive)?;
     tell_apart(&source)?;
-    // Built like the present one, so that all libraries are there already.
+    // Built like the present one, so that libraries with the same features are there already.
     let built = std::path::absolute(target())?;
     let mut cargo = of_all("build");
     cargo.args(["--test", "probes", "--bin", "halley"]);
