@@ -71,6 +71,15 @@ pub(crate) fn run_and_hear(
 /// Runs a program, shows what it and its own programs print, in their order, and gives each line to `hear`.
 pub(crate) fn run_and_follow(
     command: &mut Command,
+    hear: impl FnMut(String),
+) -> anyhow::Result<()> {
+    run_and_show(command, |line| println!("{line}"), hear)
+}
+
+/// Like [`run_and_follow`], and `show` gets what that would print.
+pub(crate) fn run_and_show(
+    command: &mut Command,
+    mut show: impl FnMut(&str),
     mut hear: impl FnMut(String),
 ) -> anyhow::Result<()> {
     let shown = describe(command);
@@ -92,18 +101,21 @@ pub(crate) fn run_and_follow(
         match lines.recv_timeout(QUIET) {
             Ok(line) => {
                 silent = Duration::ZERO;
-                println!("{line}");
+                show(&line);
                 hear(line);
             }
             Err(RecvTimeoutError::Disconnected) => break,
             Err(RecvTimeoutError::Timeout) if child.try_wait()?.is_some() => {
-                println!("`{shown}` has ended, and left a program behind");
+                show(&format!("`{shown}` has ended, and left a program behind"));
                 break;
             }
             Err(RecvTimeoutError::Timeout) => {
                 silent += QUIET;
                 if silent.as_secs().is_multiple_of(SILENT.as_secs()) {
-                    println!("({} s without a word; it goes on)", silent.as_secs());
+                    show(&format!(
+                        "({} s without a word; it goes on)",
+                        silent.as_secs()
+                    ));
                 }
             }
         }

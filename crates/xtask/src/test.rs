@@ -8,6 +8,7 @@
     reason = "a part's time is measured by the wall"
 )]
 
+mod background;
 pub(crate) mod parts;
 pub(crate) mod setup;
 mod tally;
@@ -20,7 +21,7 @@ use std::{
 
 use anyhow::bail;
 
-use self::{parts::Part, tally::Tally};
+use self::{background::Background, parts::Part, tally::Tally};
 use crate::run::run_and_follow;
 
 /// Where Halley listens when nobody says otherwise. They are taken while tests run: no test may need them to be free.
@@ -72,7 +73,8 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let minutes: u64 = wanted.iter().map(|part| part.minutes).sum();
     println!("{} parts, about {minutes} min on two cores", wanted.len());
     let mut told: Vec<Told> = Vec::new();
-    for part in &wanted {
+    let mut background = None;
+    for (place, part) in wanted.iter().enumerate() {
         println!(
             "\n== {} ({} of {}, about {} min): {}",
             part.name,
@@ -81,7 +83,14 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
             part.minutes,
             part.what
         );
-        told.push(follow(part, arguments.strict));
+        if background.is_none()
+            && let Some(early) = parts::begins_early(&wanted[place..])
+        {
+            println!("{} begins meanwhile, at the lowest priority", early.name);
+            background = Some(Background::start(process(early, arguments.strict)));
+        }
+        let begun = background.take_if(|_| part.name == parts::DEPLOYMENT);
+        told.push(follow(part, arguments.strict, begun));
         // What does not build cannot be tested.
         if part.name == parts::BUILD && told.last().is_some_and(|told| !told.is_good) {
             break;
@@ -90,15 +99,24 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     report(&told, wanted.len(), arguments.strict)
 }
 
-/// Runs a part as a process of its own, so that all its programs are heard, whatever they write to.
-fn follow(part: &'static Part, strict: bool) -> Told {
-    let start = Instant::now();
+/// A part as a process of its own, so that all its programs are heard, whatever they write to.
+fn process(part: &Part, strict: bool) -> Command {
     // This very program, even if cargo has built another one in its place meanwhile.
     let mut itself = Command::new("/proc/self/exe");
     itself.args(["run-part", part.name]);
     itself.args(strict.then_some("--strict"));
+    itself
+}
+
+/// Runs a part, or waits for it where it has `begun`. Its time counts from here, so that all parts add up to the whole.
+fn follow(part: &'static Part, strict: bool, begun: Option<Background>) -> Told {
+    let start = Instant::now();
     let mut tally = Tally::default();
-    let result = run_and_follow(&mut itself, |line| tally.hear(line));
+    let hear = |line| tally.hear(line);
+    let result = match begun {
+        Some(begun) => begun.follow(hear),
+        None => run_and_follow(&mut process(part, strict), hear),
+    };
     let is_good = result.is_ok();
     if let Err(error) = result {
         tally.hear(format!("{error:#}"));

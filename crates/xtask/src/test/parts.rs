@@ -21,6 +21,9 @@ use crate::{
 
 /// The part without which there is nothing to test.
 pub(super) const BUILD: &str = "build";
+/// The part that begins before its turn: it compiles Helm while the tests before it wait for their nodes. It uses neither
+/// cargo nor a port, and has no deadline.
+pub(super) const DEPLOYMENT: &str = "deployment";
 
 /// Something to test, by itself.
 #[derive(Debug)]
@@ -46,13 +49,6 @@ pub(super) const ALL: &[Part] = &[
         run: |_| build(),
     },
     Part {
-        name: "deployment",
-        minutes: 2,
-        what: "the chart by every current Helm, the service of systemd, the proxy of the compose file",
-        needs: &[("/usr/sbin/haproxy", "haproxy")],
-        run: |_| deployment::all(),
-    },
-    Part {
         name: "unit and model",
         minutes: 4,
         what: "every room by itself",
@@ -72,6 +68,13 @@ pub(super) const ALL: &[Part] = &[
         what: "real nodes, their command line, their members and their surroundings",
         needs: DISKS,
         run: |_| cluster(&[]),
+    },
+    Part {
+        name: DEPLOYMENT,
+        minutes: 2,
+        what: "the chart by every current Helm, the service of systemd, the proxy of the compose file",
+        needs: &[("/usr/sbin/haproxy", "haproxy")],
+        run: |_| deployment::all(),
     },
     Part {
         name: "simulation",
@@ -144,6 +147,14 @@ pub(super) fn wanted(names: &[String]) -> anyhow::Result<Vec<&'static Part>> {
         return Ok(ALL.iter().collect());
     }
     names.iter().map(|name| named(name)).collect()
+}
+
+/// Which of the parts that are `left` may run beside the first of them. None before a build: that takes all cores, and its
+/// failure ends the run.
+pub(super) fn begins_early(left: &[&'static Part]) -> Option<&'static Part> {
+    let place = left.iter().position(|part| part.name == DEPLOYMENT)?;
+    let is_built = left[..place].iter().all(|part| part.name != BUILD);
+    (place > 0 && is_built).then_some(left[place])
 }
 
 fn named(name: &str) -> anyhow::Result<&'static Part> {
@@ -292,4 +303,24 @@ fn all_good(failed: &[anyhow::Error]) -> anyhow::Result<()> {
     }
     let told: Vec<_> = failed.iter().map(|error| format!("{error:#}")).collect();
     bail!("{}", told.join("\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deployment_begins_early_only_where_its_turn_is_sure_to_come() {
+        let early = |names: &[&str]| {
+            let left: Vec<_> = names
+                .iter()
+                .map(|name| named(name).expect("a part"))
+                .collect();
+            begins_early(&left).map(|part| part.name)
+        };
+        assert_eq!(early(&["power cuts", DEPLOYMENT]), Some(DEPLOYMENT));
+        assert_eq!(early(&["power cuts", BUILD, DEPLOYMENT]), None);
+        assert_eq!(early(&[DEPLOYMENT, "chaos"]), None);
+        assert_eq!(early(&["power cuts", "chaos"]), None);
+    }
 }
