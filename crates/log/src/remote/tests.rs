@@ -568,6 +568,8 @@ impl tracing::Subscriber for Lines {
 #[tokio::test(start_paused = true)]
 async fn one_that_leaves_in_order_is_no_warning_where_there_is_another() {
     let lines = Lines::default();
+    // With only one subscriber, tracing turns a line off for all threads if another test's thread logs it first.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::default());
     let _noting = tracing::subscriber::set_default(lines.clone());
     let all = [Lagging::new(), Lagging::new()];
     let upstreams = all.iter().map(|one| Arc::new(Arc::clone(one)) as _);

@@ -128,6 +128,8 @@ async fn the_log_says_again_for_whom_a_new_cluster_waits() {
         text: "waiting for n2",
         lines: Arc::clone(&lines),
     };
+    // With only one subscriber, tracing turns a line off for all threads if another test's thread logs it first.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::default());
     let _until_the_end = tracing::subscriber::set_default(counting);
     let mut cluster = Cluster::new(2, 92);
     cluster.start(0).await;
