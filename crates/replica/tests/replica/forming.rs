@@ -1,23 +1,12 @@
 //! Clusters form, answer, and go on after restarts.
 
-use std::{
-    net::IpAddr,
-    path::PathBuf,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use halley_env::{Disk as _, MemoryDisk};
 use halley_log::{PublishError, Publisher, Standing};
 use halley_shard::{ChannelName, Content, IdempotencyKey, Publication, ShardId, Shares, level};
 
 use crate::cluster::{self, Cluster};
-
-/// Publishers so far: each has ids of its own.
-static PUBLISHERS: AtomicU64 = AtomicU64::new(0);
 
 fn publication(channel: &str, text: &str) -> Publication {
     let data = bytes::Bytes::copy_from_slice(text.as_bytes());
@@ -38,8 +27,7 @@ async fn publish(
     channel: &str,
     text: &str,
 ) -> Result<u64, PublishError> {
-    let seed = 99 + PUBLISHERS.fetch_add(1, Ordering::Relaxed);
-    let publisher = Publisher::new(cluster.log(index), cluster::env(seed));
+    let publisher = cluster.publisher(index);
     let results = publisher
         .publish(vec![publication(channel, text)], Duration::from_secs(30))
         .await;

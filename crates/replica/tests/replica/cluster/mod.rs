@@ -81,9 +81,6 @@ impl Clock for Ahead {
     }
 }
 
-/// Publishers so far: each has ids of its own.
-static PUBLISHERS: AtomicU64 = AtomicU64::new(0);
-
 /// One place where a replica runs, stops, and runs again on the same disk.
 #[derive(Debug)]
 pub(crate) struct Place {
@@ -120,6 +117,8 @@ pub(crate) struct Cluster {
     pub(crate) places: Vec<Place>,
     members: Vec<String>,
     seed: u64,
+    /// Publishers so far.
+    publishers: AtomicU64,
     pub(crate) shards: u16,
     pub(crate) settings: Settings,
     pub(crate) replace_after: Duration,
@@ -136,6 +135,7 @@ impl Cluster {
             places: members.iter().map(|name| Place::new(name)).collect(),
             members,
             seed,
+            publishers: AtomicU64::new(0),
             shards: 2,
             settings: Settings::default(),
             replace_after: Duration::from_secs(60),
@@ -292,7 +292,6 @@ impl Cluster {
         channel: &str,
         bytes: usize,
     ) -> Result<u64, PublishError> {
-        let seed = 99 + PUBLISHERS.fetch_add(1, Ordering::Relaxed);
         let publication = Publication {
             channel: ChannelName::parse(channel).expect("a name"),
             content: Content {
@@ -302,11 +301,18 @@ impl Cluster {
             },
             key: None,
         };
-        let published = Publisher::new(self.log(index), env(seed))
+        let published = self
+            .publisher(index)
             .publish(vec![publication], Duration::from_secs(10))
             .await;
         let published = published.into_iter().next().expect("one result");
         Ok(published?.0.offset.get())
+    }
+
+    /// A new publisher at that replica, with ids of its own.
+    pub(crate) fn publisher(&self, index: usize) -> Publisher {
+        let seed = 99 + self.publishers.fetch_add(1, Ordering::Relaxed);
+        Publisher::new(self.log(index), env(seed))
     }
 
     /// The first shard, as a replica sees it.
