@@ -4,8 +4,6 @@
 
 use std::{fs, process::Command};
 
-use anyhow::Context as _;
-
 use crate::{
     chart,
     run::{output, present, root, run, target},
@@ -39,9 +37,8 @@ pub(crate) fn has_haproxy() -> bool {
 
 /// The unit, with a program that is there.
 fn unit() -> anyhow::Result<()> {
-    let this = std::env::current_exe()?;
     let unit = fs::read_to_string(root().join(UNIT))?;
-    let unit = unit.replace(PROGRAM, this.to_str().context("a path in UTF-8")?);
+    let unit = unit.replace(PROGRAM, "/bin/true");
     let there = target().join("tools/halley.service");
     fs::write(&there, unit)?;
     run(Command::new("systemd-analyze").arg("verify").arg(there))
