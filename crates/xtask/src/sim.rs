@@ -41,7 +41,7 @@ pub(crate) struct Arguments {
 }
 
 impl Arguments {
-    /// The share of `cargo xtask test`: 500 seeds, and where it is `strict`, as in CI, as many more as begin within four and a half
+    /// The share of `cargo xtask test`: 500 seeds, and where it is `strict`, as in CI, as many more as begin within three and a half
     /// minutes.
     pub(crate) fn tests(strict: bool) -> Self {
         Self {

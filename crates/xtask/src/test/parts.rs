@@ -29,7 +29,7 @@ pub(super) const DEPLOYMENT: &str = "deployment";
 #[derive(Debug)]
 pub(crate) struct Part {
     pub(super) name: &'static str,
-    /// How long it usually takes on two cores.
+    /// How long it usually takes on two cores, when it runs alone.
     pub(super) minutes: u64,
     /// For people.
     pub(super) what: &'static str,
@@ -43,14 +43,14 @@ pub(crate) struct Part {
 pub(super) const ALL: &[Part] = &[
     Part {
         name: BUILD,
-        minutes: 13,
+        minutes: 11,
         what: "every program and every test, and the first release's program",
         needs: &[("cc", "gcc")],
         run: |_| build(),
     },
     Part {
         name: "unit and model",
-        minutes: 4,
+        minutes: 6,
         what: "every room by itself",
         needs: &[],
         run: |_| unit(),
@@ -64,21 +64,21 @@ pub(super) const ALL: &[Part] = &[
     },
     Part {
         name: "cluster tests",
-        minutes: 7,
+        minutes: 8,
         what: "real nodes, their command line, their members and their surroundings",
         needs: DISKS,
         run: |_| cluster(&[]),
     },
     Part {
         name: DEPLOYMENT,
-        minutes: 2,
+        minutes: 4,
         what: "the chart by every current Helm, the service of systemd, the proxy of the compose file",
         needs: &[("/usr/sbin/haproxy", "haproxy")],
         run: |_| deployment::all(),
     },
     Part {
         name: "simulation",
-        minutes: 5,
+        minutes: 4,
         what: "a whole broker in one process, from 500 seeds and more",
         needs: &[],
         run: |strict| sim::run(&sim::Arguments::tests(strict)).map(|()| Vec::new()),
