@@ -133,8 +133,6 @@ fn helm(folder: &Path, name: &str, module: &str) -> anyhow::Result<PathBuf> {
         .args(["install", HELM_COMPILE])
         .arg(link)
         .arg(module);
-    // Go's compiler is quicker where it collects its garbage less often.
-    install.env("GOGC", "400");
     run(install.env("GOBIN", &made).env("CGO_ENABLED", "0"))?;
     fs::rename(made.join("helm"), &path)?;
     Ok(path)
