@@ -37,14 +37,14 @@ pub(crate) struct Producer {
 /// One remembered answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Answer {
-    said: Said,
+    pub(crate) said: Said,
     /// Which sending of the client's was applied.
     pub(crate) submission: Option<u64>,
 }
 
 /// An answer as it is kept: there are very many to single events.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Said {
+pub(crate) enum Said {
     One(Published),
     Other(Box<Reply>),
 }
@@ -65,7 +65,7 @@ impl Answer {
         Self { said, submission }
     }
 
-    pub(crate) fn reply(&self) -> Reply {
+    fn reply(&self) -> Reply {
         match &self.said {
             Said::One(one) => Reply::Published(vec![Ok(*one)]),
             Said::Other(reply) => Reply::clone(reply),

@@ -47,13 +47,7 @@ pub fn decode_reply(bytes: &Bytes) -> Result<Reply, DecodeError> {
 impl Codec for Reply {
     fn put(&self, out: &mut BytesMut) {
         match self {
-            Self::Published(results) => {
-                1_u8.put(out);
-                put_number(results.len() as u64, out);
-                for result in results {
-                    put_result(result, out);
-                }
-            }
+            Self::Published(results) => put_published(results, out),
             Self::Deleted { existed, revision } => {
                 2_u8.put(out);
                 existed.put(out);
@@ -98,6 +92,15 @@ impl Codec for Reply {
                 found,
             }),
         }
+    }
+}
+
+/// Appends [`Reply::Published`] with these results.
+pub(super) fn put_published(results: &[Result<Published, Refusal>], out: &mut BytesMut) {
+    1_u8.put(out);
+    put_number(results.len() as u64, out);
+    for result in results {
+        put_result(result, out);
     }
 }
 

@@ -18,11 +18,12 @@ use super::{
     Codec, Form,
     event::put_event_content,
     primitive::put_number,
+    reply::put_published,
     sessions::{put_session, put_sessions},
 };
 use crate::{
     ChannelName, Event, Floor, Revision, Session, Shard, Time, Window,
-    dedupe::{Answer, Producer},
+    dedupe::{Answer, Producer, Said},
     keys::Key,
     level,
     sessions::Sessions,
@@ -31,6 +32,8 @@ use crate::{
 
 /// Bytes after which a chunk is given out; one record more at most.
 const CHUNK_BYTES: usize = 64 * 1024;
+/// Room for a chunk, and for the record that goes beyond it unless that is very large.
+const BUFFER_BYTES: usize = CHUNK_BYTES + CHUNK_BYTES / 4;
 /// Records whose events are fetched together. Events lie all over the memory: one by one, waiting for each takes most of a
 /// snapshot's time.
 const FETCHED_TOGETHER: usize = 64;
@@ -38,12 +41,11 @@ const FETCHED_TOGETHER: usize = 64;
 /// The snapshot of a frozen view, as chunks of about 64 KiB to be written one after another; equal states
 /// give equal bytes. Made as it is asked for: no more than a chunk is in memory.
 pub fn encode_snapshot(view: &Shard) -> impl Iterator<Item = Bytes> + '_ {
-    let buffer = BytesMut::with_capacity(CHUNK_BYTES);
     Chunks {
         whole: is_whole(view),
         records: records(view).fuse(),
         fetched: VecDeque::with_capacity(FETCHED_TOGETHER),
-        buffer,
+        buffer: BytesMut::new(),
         checksum: Xxh3::new(),
         ended: false,
     }
@@ -127,6 +129,8 @@ impl<'a, I: Iterator<Item = Record<'a>>> Iterator for Chunks<'a, I> {
         if self.ended {
             return None;
         }
+        // This takes the memory of the chunk before, if that has been dropped.
+        self.buffer.reserve(BUFFER_BYTES);
         while self.buffer.len() < CHUNK_BYTES && !self.ended {
             match self.next_record() {
                 Some(record) => record.put(self.whole, &mut self.buffer),
@@ -137,9 +141,7 @@ impl<'a, I: Iterator<Item = Record<'a>>> Iterator for Chunks<'a, I> {
         if self.ended {
             self.buffer.put_u64_le(self.checksum.digest());
         }
-        let chunk = self.buffer.split().freeze();
-        self.buffer.reserve(CHUNK_BYTES);
-        Some(chunk)
+        Some(self.buffer.split().freeze())
     }
 }
 
@@ -279,7 +281,10 @@ impl Record<'_> {
             } => {
                 put_number(sequence - after, out);
                 answer.submission.put(out);
-                answer.reply().put(out);
+                match &answer.said {
+                    Said::One(one) => put_published(&[Ok(*one)], out),
+                    Said::Other(reply) => reply.put(out),
+                }
             }
         }
     }
