@@ -320,7 +320,9 @@ impl Publisher {
         }
         let command = |stamp| self.publishing(client, stamp, publications);
         let reply = self.submit_minted(&submission, command).await;
-        results_of(reply, count, &submission)
+        let mut results = Vec::with_capacity(count);
+        add_results(reply, count, &submission, &mut results);
+        results
     }
 
     /// The cluster, and when `deadline` ends.
@@ -346,20 +348,21 @@ impl Publisher {
     }
 }
 
-/// A command's reply as one result for each of its publications.
-fn results_of(
+/// Adds a command's reply to `results`, as one result for each of its `count` publications.
+fn add_results(
     reply: Result<Reply, LogError>,
     count: usize,
     submission: &Submission,
-) -> Vec<PublishResult> {
+    results: &mut Vec<PublishResult>,
+) {
     let with_cursor = |published: Published| {
         let (id, shard) = (submission.cluster.id, submission.shard);
         (published, Cursor::single(id, shard, published.revision))
     };
     let for_all: PublishError = match reply {
-        Ok(Reply::Published(results)) if results.len() == count => {
-            let results = results.into_iter();
-            return results.map(|result| Ok(with_cursor(result?))).collect();
+        Ok(Reply::Published(own)) if own.len() == count => {
+            results.extend(own.into_iter().map(|result| Ok(with_cursor(result?))));
+            return;
         }
         Ok(Reply::Refused(refusal)) => refusal.into(),
         Err(error) => error.into(),
@@ -372,7 +375,7 @@ fn results_of(
             | Reply::Common(_),
         ) => LogError::UnknownOutcome.into(),
     };
-    vec![Err(for_all); count]
+    results.extend(std::iter::repeat_n(Err(for_all), count));
 }
 
 /// A result for metrics.

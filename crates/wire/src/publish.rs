@@ -58,13 +58,20 @@ pub struct PublishForm {
 /// `channel_invalid`; `body_invalid` for JSON or text that is none; `payload_too_large` (of JSON, once compact);
 /// `unsupported` for a charset other than UTF-8 or ASCII; `parameter_invalid` for everything beside the payload.
 pub fn check(form: PublishForm, limits: &Limits) -> Result<Publication, Rejection> {
-    let channel = ChannelName::parse(&form.channel).map_err(|error| {
+    check_for(check_channel(&form.channel)?, form, limits)
+}
+
+/// The channel that a publish names, for [`check_for`].
+///
+/// # Errors
+/// `channel_invalid`
+pub fn check_channel(text: &str) -> Result<ChannelName, Rejection> {
+    ChannelName::parse(text).map_err(|error| {
         Rejection::new(
             Code::ChannelInvalid,
-            format!("channel {:?}: {error}", shorten(&form.channel)),
+            format!("channel {:?}: {error}", shorten(text)),
         )
-    })?;
-    check_for(channel, form, limits)
+    })
 }
 
 /// As [`check`], for a `channel` that is parsed already; `form.channel` is not read.

@@ -9,7 +9,7 @@ use halley_shard::{
     ChannelName, ClientAddress, Origin, ProducerId, Publication, Refusal, Stamp, codec,
 };
 
-use super::{PublishError, PublishResult, Publisher, Submission, results_of};
+use super::{PublishError, PublishResult, Publisher, Submission, add_results};
 use crate::{
     LogError,
     quotas::{Fate, Paid},
@@ -196,9 +196,12 @@ impl Publisher {
             (client, stamp, *publication)
         });
         let commands = codec::encode_publishes(&publishes.collect::<Vec<_>>());
-        let replies = self.submit_all(&submission, commands).await.into_iter();
-        let results = replies.flat_map(|reply| results_of(reply, 1, &submission));
-        Ok(results.collect())
+        let replies = self.submit_all(&submission, commands).await;
+        let mut results = Vec::with_capacity(replies.len());
+        for reply in replies {
+            add_results(reply, 1, &submission, &mut results);
+        }
+        Ok(results)
     }
 }
 

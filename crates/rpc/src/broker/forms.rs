@@ -2,16 +2,25 @@
 
 use bytes::Bytes;
 use halley_auth::Who;
-use halley_shard::{Cursor, Event, Gap, GapReason, Interest, Published};
-use halley_wire::{cursor, publish::PublishForm};
+use halley_shard::{Cursor, Event, Gap, GapReason, Interest, Publication, Published};
+use halley_wire::{
+    Rejection, cursor,
+    limits::Limits,
+    publish::{PublishForm, check_channel, check_for},
+};
 
 use crate::proto::v1;
 
-/// A publish as `wire` checks it; what protobuf leaves empty was not given.
-pub(super) fn publish_form(request: v1::PublishRequest, who: &Who) -> PublishForm {
+/// A request's channel as it was written, for the answer, and its publish, checked. What protobuf leaves empty was not given.
+pub(super) fn publication(
+    request: v1::PublishRequest,
+    who: &Who,
+    limits: &Limits,
+) -> (String, Result<Publication, Rejection>) {
     let given = |text: String| (!text.is_empty()).then_some(text);
-    PublishForm {
-        channel: request.channel,
+    let form = PublishForm {
+        // `check_for` is given the parsed name instead.
+        channel: String::new(),
         data: request.data,
         content_type: given(request.content_type),
         event_type: given(request.r#type),
@@ -24,7 +33,9 @@ pub(super) fn publish_form(request: v1::PublishRequest, who: &Who) -> PublishFor
         key: given(request.idempotency_key),
         producer: given(request.producer),
         subject: who.caller.subject().map(str::to_owned),
-    }
+    };
+    let checked = check_channel(&request.channel).and_then(|name| check_for(name, form, limits));
+    (request.channel, checked)
 }
 
 pub(super) fn result(channel: String, published: Published, place: &Cursor) -> v1::PublishResult {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use halley_auth::{Verb, Who};
 use halley_log::{BatchError, BatchItem};
 use halley_shard::{ChannelName, Interest, Publication};
-use halley_wire::{Code, Rejection, publish};
+use halley_wire::{Code, Rejection};
 use prost::Message;
 
 use super::{Broker, channel, forms};
@@ -24,19 +24,18 @@ pub(super) fn check_size(broker: &Broker, request: &impl Message) -> Result<(), 
     Ok(())
 }
 
-/// A publish outside of a stream, checked.
+/// As [`forms::publication`], of a publish outside of a stream.
 fn check(
     broker: &Broker,
     who: &Who,
     request: v1::PublishRequest,
-) -> Result<Publication, Rejection> {
+) -> (String, Result<Publication, Rejection>) {
     if request.sequence != 0 {
-        return Err(Rejection::new(
-            Code::ParameterInvalid,
-            "sequence is given outside of PublishStream",
-        ));
+        let detail = "sequence is given outside of PublishStream";
+        let rejection = Rejection::new(Code::ParameterInvalid, detail);
+        return (request.channel, Err(rejection));
     }
-    publish::check(forms::publish_form(request, who), &broker.config.limits)
+    forms::publication(request, who, &broker.config.limits)
 }
 
 pub(super) async fn one(
@@ -46,11 +45,11 @@ pub(super) async fn one(
     deadline: Duration,
 ) -> Result<v1::PublishResult, Rejection> {
     check_size(broker, &request)?;
-    let publication = check(broker, who, request)?;
+    let (channel, checked) = check(broker, who, request);
+    let publication = checked?;
     let wanted = Interest::Channel(publication.channel.clone());
     let access = &broker.config.access;
     access.allow(&who.caller, Verb::Publish, &wanted).await?;
-    let channel = publication.channel.as_str().to_owned();
     let mut results = broker
         .publisher
         .publish_from(who.address, vec![publication], deadline)
@@ -78,8 +77,7 @@ pub(super) async fn batch(
     }
     let names: Vec<_> = request.events.iter().map(|it| it.channel.clone()).collect();
     let item = |event: v1::PublishRequest| {
-        let mut channel = event.channel.clone();
-        let publication = check(broker, who, event);
+        let (mut channel, publication) = check(broker, who, event);
         // A name that is none has no order to keep.
         if publication.is_err() && ChannelName::parse(&channel).is_err() {
             channel.clear();

@@ -15,7 +15,7 @@ use futures_util::{
 use halley_auth::{Verb, Who};
 use halley_log::Stream;
 use halley_shard::{ChannelName, Interest, ProducerId, Publication, ShardId};
-use halley_wire::{Code, Rejection, publish};
+use halley_wire::{Code, Rejection};
 use tonic::{Status, Streaming};
 
 pub(super) use self::allowance::Allowances;
@@ -151,15 +151,15 @@ impl Publishing {
             ));
         }
         self.last = sequence;
-        let channel = request.channel.clone();
         let bytes = request.data.len();
-        let checked = tokio::select! {
+        let (channel, checked) = forms::publication(request, &self.who, &self.broker.config.limits);
+        let allowed = tokio::select! {
             biased;
-            checked = check(&self.broker, &self.who, request) => checked,
+            allowed = allow(&self.broker, &self.who, checked) => allowed,
             // Those before it do not wait for the back end that is asked about it.
             never = self.queue.go_on() => match never {},
         };
-        let publication = match checked {
+        let publication = match allowed {
             Ok(publication) => publication,
             // What passes, with another token or another try, ends the stream: behind a later number this one could not be sent again.
             Err(rejection)
@@ -248,14 +248,14 @@ fn comes_again(code: Code) -> bool {
     )
 }
 
-/// One publish that may be handed on.
-async fn check(
+/// The publish, if it passed its check and `who` may make it.
+async fn allow(
     broker: &Broker,
     who: &Who,
-    request: v1::PublishRequest,
+    checked: Result<Publication, Rejection>,
 ) -> Result<Publication, Rejection> {
     let config = &broker.config;
-    let publication = publish::check(forms::publish_form(request, who), &config.limits)?;
+    let publication = checked?;
     let wanted = Interest::Channel(publication.channel.clone());
     let allowed = config.access.allow(&who.caller, Verb::Publish, &wanted);
     allowed.await?;
