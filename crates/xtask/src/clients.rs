@@ -57,11 +57,9 @@ fn node(folder: &Path) -> anyhow::Result<()> {
         present("node") && present("npm"),
         "Node.js 20 or newer with npm is needed"
     );
-    let stamp = folder.join("package-lock.json");
+    let stamp = folder.join("node_modules/.installed");
     let wanted = std::fs::read(Path::new(SOURCE).join("package-lock.json"))?;
-    if std::fs::read(&stamp).is_ok_and(|there| there == wanted)
-        && folder.join("node_modules").exists()
-    {
+    if std::fs::read(&stamp).is_ok_and(|there| there == wanted) {
         return Ok(());
     }
     for file in ["package.json", "package-lock.json"] {
@@ -70,7 +68,9 @@ fn node(folder: &Path) -> anyhow::Result<()> {
     let mut npm = Command::new("npm");
     run(npm
         .args(["ci", "--no-audit", "--no-fund", "--ignore-scripts"])
-        .current_dir(folder))
+        .current_dir(folder))?;
+    std::fs::write(stamp, wanted)?;
+    Ok(())
 }
 
 fn python(folder: &Path) -> anyhow::Result<()> {

@@ -14,6 +14,7 @@ pub(crate) mod setup;
 mod tally;
 
 use std::{
+    collections::BTreeMap,
     net::TcpListener,
     process::Command,
     time::{Duration, Instant},
@@ -73,7 +74,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let minutes: u64 = wanted.iter().map(|part| part.minutes).sum();
     println!("{} parts, about {minutes} min on two cores", wanted.len());
     let mut told: Vec<Told> = Vec::new();
-    let mut background = None;
+    let mut background = BTreeMap::new();
     for (place, part) in wanted.iter().enumerate() {
         println!(
             "\n== {} ({} of {}, about {} min): {}",
@@ -83,13 +84,13 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
             part.minutes,
             part.what
         );
-        if background.is_none()
-            && let Some(early) = parts::begins_early(&wanted[place..])
-        {
-            println!("{} begins meanwhile, at the lowest priority", early.name);
-            background = Some(Background::start(process(early, arguments.strict)));
+        for early in parts::begins_early(&wanted[place..]) {
+            background.entry(early.name).or_insert_with(|| {
+                println!("{} begins meanwhile, at the lowest priority", early.name);
+                Background::start(process(early, arguments.strict))
+            });
         }
-        let begun = background.take_if(|_| part.name == parts::DEPLOYMENT);
+        let begun = background.remove(part.name);
         told.push(follow(part, arguments.strict, begun));
         // What does not build cannot be tested.
         if part.name == parts::BUILD && told.last().is_some_and(|told| !told.is_good) {

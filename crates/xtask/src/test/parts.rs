@@ -21,9 +21,12 @@ use crate::{
 
 /// The part without which there is nothing to test.
 pub(super) const BUILD: &str = "build";
-/// The part that begins before its turn: it compiles Helm while the tests before it wait for their nodes. It uses neither
-/// cargo nor a port, and has no deadline.
-pub(super) const DEPLOYMENT: &str = "deployment";
+const DEPLOYMENT: &str = "deployment";
+const PACKAGES: &str = "packages";
+const BROWSERS: &str = "browsers";
+/// The parts that begin before their turn: they download and compile while the tests before them wait for their nodes. They use
+/// neither cargo nor a port, and have no deadline.
+const EARLY: [&str; 2] = [DEPLOYMENT, PACKAGES];
 
 /// Something to test, by itself.
 #[derive(Debug)]
@@ -91,8 +94,15 @@ pub(super) const ALL: &[Part] = &[
         run: |strict| chaos::strike(&chaos::Arguments::tests(strict)),
     },
     Part {
-        name: "browsers",
-        minutes: 7,
+        name: PACKAGES,
+        minutes: 2,
+        what: "the clients of Node, Python, Go and Java are installed for the next part",
+        needs: clients::PROGRAMS,
+        run: |_| packages(),
+    },
+    Part {
+        name: BROWSERS,
+        minutes: 5,
         what: "browsers, proxies and clients that others wrote",
         needs: clients::PROGRAMS,
         run: |_| browsers(&[]),
@@ -150,11 +160,14 @@ pub(super) fn wanted(names: &[String]) -> anyhow::Result<Vec<&'static Part>> {
 }
 
 /// Which of the parts that are `left` may run beside the first of them. None before a build: that takes all cores, and its
-/// failure ends the run.
-pub(super) fn begins_early(left: &[&'static Part]) -> Option<&'static Part> {
-    let place = left.iter().position(|part| part.name == DEPLOYMENT)?;
-    let is_built = left[..place].iter().all(|part| part.name != BUILD);
-    (place > 0 && is_built).then_some(left[place])
+/// failure ends the run. None before the browsers either, which install into the same folder as the packages.
+pub(super) fn begins_early(left: &[&'static Part]) -> impl Iterator<Item = &'static Part> {
+    let sure = left
+        .iter()
+        .copied()
+        .take_while(|part| ![BUILD, BROWSERS].contains(&part.name));
+    // One that is named twice must not run beside itself.
+    sure.filter(|part| part.name != left[0].name && EARLY.contains(&part.name))
 }
 
 fn named(name: &str) -> anyhow::Result<&'static Part> {
@@ -277,6 +290,14 @@ pub(crate) fn cluster(variables: &[(&str, String)]) -> anyhow::Result<Vec<String
     all_good(&failed).map(|()| skipped)
 }
 
+/// Installs ahead what [`browsers`] needs. That tries again what failed here, and names what is missing then.
+fn packages() -> anyhow::Result<Vec<String>> {
+    for missing in clients::install() {
+        println!("not installed yet: {missing}");
+    }
+    Ok(Vec::new())
+}
+
 /// Real browsers and clients that this project did not write. Gives what could not be had.
 pub(crate) fn browsers(variables: &[(&str, String)]) -> anyhow::Result<Vec<String>> {
     let mut skipped = clients::install();
@@ -310,17 +331,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deployment_begins_early_only_where_its_turn_is_sure_to_come() {
+    fn a_part_begins_early_only_where_its_turn_is_sure_to_come() {
         let early = |names: &[&str]| {
             let left: Vec<_> = names
                 .iter()
                 .map(|name| named(name).expect("a part"))
                 .collect();
-            begins_early(&left).map(|part| part.name)
+            let early = begins_early(&left);
+            early.map(|part| part.name).collect::<Vec<_>>()
         };
-        assert_eq!(early(&["power cuts", DEPLOYMENT]), Some(DEPLOYMENT));
-        assert_eq!(early(&["power cuts", BUILD, DEPLOYMENT]), None);
-        assert_eq!(early(&[DEPLOYMENT, "chaos"]), None);
-        assert_eq!(early(&["power cuts", "chaos"]), None);
+        assert_eq!(early(&["power cuts", DEPLOYMENT]), [DEPLOYMENT]);
+        assert_eq!(
+            early(&["power cuts", DEPLOYMENT, "chaos", PACKAGES]),
+            [DEPLOYMENT, PACKAGES]
+        );
+        assert_eq!(early(&[BUILD, PACKAGES]), [""; 0]);
+        assert_eq!(early(&[BROWSERS, PACKAGES]), [""; 0]);
+        assert_eq!(early(&[PACKAGES, PACKAGES]), [""; 0]);
+        assert_eq!(early(&["power cuts", BUILD, DEPLOYMENT]), [""; 0]);
+        assert_eq!(early(&[DEPLOYMENT, "chaos"]), [""; 0]);
+        assert_eq!(early(&["power cuts", "chaos"]), [""; 0]);
     }
 }
