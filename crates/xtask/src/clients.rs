@@ -22,9 +22,11 @@ pub(crate) const PROGRAMS: &[Needed] = &[
     ("/usr/sbin/nginx", "nginx-light"),
     ("/usr/sbin/haproxy", "haproxy"),
     ("protoc", "protobuf-compiler"),
-    ("javac", "default-jdk-headless"),
-    ("mvn", "maven"),
+    JDK,
+    MAVEN,
 ];
+pub(crate) const JDK: Needed = ("javac", "default-jdk-headless");
+pub(crate) const MAVEN: Needed = ("mvn", "maven");
 
 /// Makes the Java code of the back ends.
 const POM: &str = "docs/back-ends/pom.xml";

@@ -32,7 +32,7 @@ const EARLY: [&str; 2] = [DEPLOYMENT, PACKAGES];
 #[derive(Debug)]
 pub(crate) struct Part {
     pub(super) name: &'static str,
-    /// How long it usually takes on two cores, when it runs alone.
+    /// How long it usually takes on two cores, after the parts before it and with none beside it.
     pub(super) minutes: u64,
     /// For people.
     pub(super) what: &'static str,
@@ -97,8 +97,8 @@ pub(super) const ALL: &[Part] = &[
         name: PACKAGES,
         minutes: 2,
         what: "the clients of Node, Python, Go and Java are installed for the next part",
-        needs: clients::PROGRAMS,
-        run: |_| packages(),
+        needs: &[clients::JDK, clients::MAVEN],
+        run: |_| Ok(packages()),
     },
     Part {
         name: BROWSERS,
@@ -159,8 +159,8 @@ pub(super) fn wanted(names: &[String]) -> anyhow::Result<Vec<&'static Part>> {
     names.iter().map(|name| named(name)).collect()
 }
 
-/// Which of the parts that are `left` may run beside the first of them. None before a build: that takes all cores, and its
-/// failure ends the run. None before the browsers either, which install into the same folder as the packages.
+/// Which of the parts that are `left` may run beside the first of them. None whose turn comes after a build, which takes all
+/// cores and may end the run, or after the browsers, which install packages too.
 pub(super) fn begins_early(left: &[&'static Part]) -> impl Iterator<Item = &'static Part> {
     let sure = left
         .iter()
@@ -290,12 +290,13 @@ pub(crate) fn cluster(variables: &[(&str, String)]) -> anyhow::Result<Vec<String
     all_good(&failed).map(|()| skipped)
 }
 
-/// Installs ahead what [`browsers`] needs. That tries again what failed here, and names what is missing then.
-fn packages() -> anyhow::Result<Vec<String>> {
+/// Installs ahead what [`browsers`] needs. Gives what could not be had.
+fn packages() -> Vec<String> {
+    // At the lowest priority a download may time out. What is installed is not tried again.
     for missing in clients::install() {
-        println!("not installed yet: {missing}");
+        println!("trying once more: {missing}");
     }
-    Ok(Vec::new())
+    clients::install()
 }
 
 /// Real browsers and clients that this project did not write. Gives what could not be had.
