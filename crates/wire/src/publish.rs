@@ -13,6 +13,7 @@ use crate::{
     Code, Rejection, json,
     limits::{BODY_BYTES_MAX, Limits},
     media::{self, Kind},
+    request,
 };
 
 pub use body::{channels_named, parse_json, parse_one};
@@ -58,20 +59,7 @@ pub struct PublishForm {
 /// `channel_invalid`; `body_invalid` for JSON or text that is none; `payload_too_large` (of JSON, once compact);
 /// `unsupported` for a charset other than UTF-8 or ASCII; `parameter_invalid` for everything beside the payload.
 pub fn check(form: PublishForm, limits: &Limits) -> Result<Publication, Rejection> {
-    check_for(check_channel(&form.channel)?, form, limits)
-}
-
-/// The channel that a publish names, for [`check_for`].
-///
-/// # Errors
-/// `channel_invalid`
-pub fn check_channel(text: &str) -> Result<ChannelName, Rejection> {
-    ChannelName::parse(text).map_err(|error| {
-        Rejection::new(
-            Code::ChannelInvalid,
-            format!("channel {:?}: {error}", shorten(text)),
-        )
-    })
+    check_for(request::channel(&form.channel)?, form, limits)
 }
 
 /// As [`check`], for a `channel` that is parsed already; `form.channel` is not read.

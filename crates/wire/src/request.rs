@@ -180,7 +180,11 @@ pub fn interest(text: &str) -> Result<Interest, Rejection> {
         })
 }
 
-fn channel(text: &str) -> Result<ChannelName, Rejection> {
+/// The name of one channel.
+///
+/// # Errors
+/// `channel_invalid`, also for a pattern.
+pub fn channel(text: &str) -> Result<ChannelName, Rejection> {
     ChannelName::parse(text).map_err(|error| {
         Rejection::new(
             Code::ChannelInvalid,

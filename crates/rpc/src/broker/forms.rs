@@ -6,7 +6,8 @@ use halley_shard::{Cursor, Event, Gap, GapReason, Interest, Publication, Publish
 use halley_wire::{
     Rejection, cursor,
     limits::Limits,
-    publish::{PublishForm, check_channel, check_for},
+    publish::{PublishForm, check_for},
+    request,
 };
 
 use crate::proto::v1;
@@ -34,7 +35,7 @@ pub(super) fn publication(
         producer: given(request.producer),
         subject: who.caller.subject().map(str::to_owned),
     };
-    let checked = check_channel(&request.channel).and_then(|name| check_for(name, form, limits));
+    let checked = request::channel(&request.channel).and_then(|name| check_for(name, form, limits));
     (request.channel, checked)
 }
 
