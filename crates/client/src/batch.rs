@@ -58,15 +58,22 @@ pub(crate) async fn publish(
         if open.is_empty() {
             return Ok(all(items, &none()));
         }
+        let (route, _) = shared.endpoints.current();
         let why = match send(&attempts, &items, &open).await {
             Ok(outcomes) => {
                 for (index, outcome) in open.into_iter().zip(outcomes) {
                     items[index].answered(outcome);
                 }
-                match items.iter().find_map(passing) {
-                    Some(why) => why,
-                    None => return Ok(all(items, &none())),
+                if items.iter().any(|item| item.unknown) {
+                    attempts.note_unknown();
                 }
+                let Some(why) = most_urgent(&items) else {
+                    return Ok(all(items, &none()));
+                };
+                if why.is_of_this_endpoint() {
+                    shared.move_on(route);
+                }
+                why
             }
             Err(error) => {
                 for index in open {
@@ -136,6 +143,12 @@ fn is_open(items: &[Item], index: usize) -> bool {
     }
 }
 
+/// The refusal that decides where and when the rest is sent again. A wait for a quota does not hold up the others.
+fn most_urgent(items: &[Item]) -> Option<ClientError> {
+    let refusals = items.iter().filter_map(passing);
+    refusals.min_by_key(|why| (!why.is_of_this_endpoint(), why.retry()))
+}
+
 fn passing(item: &Item) -> Option<ClientError> {
     match &item.answer {
         Some(answer @ Err(error)) if message::is_passing(answer) => Some(error.clone()),
@@ -162,7 +175,7 @@ mod tests {
             code => Err(ClientError::Refused {
                 code: code.to_owned(),
                 detail: String::new(),
-                retry: None,
+                retry: (code == "rate_limited").then_some(std::time::Duration::from_secs(1)),
             }),
         });
         Item {
@@ -170,6 +183,17 @@ mod tests {
             own_key: false,
             answer,
             unknown: false,
+        }
+    }
+
+    #[test]
+    fn another_node_comes_before_a_pause_and_that_before_a_quota() {
+        let codes = ["ok", "rate_limited", "overloaded", "no_leader"];
+        let items = codes.map(|code| item("/a", Some(code)));
+        assert_eq!(most_urgent(&items[..1]), None);
+        for (last, code) in codes.into_iter().enumerate().skip(1) {
+            let why = most_urgent(&items[..=last]).expect("a refusal");
+            assert_eq!(why.code(), code);
         }
     }
 

@@ -1,8 +1,9 @@
 //! What callers publish and read.
 
-use std::fmt;
+use std::{fmt, time::Duration};
 
 use bytes::Bytes;
+use halley_wire::Code;
 
 use crate::{ClientError, error, proto::v1};
 
@@ -114,11 +115,13 @@ pub(crate) fn outcome(
 ) -> Result<Published, ClientError> {
     match outcome.and_then(|outcome| outcome.outcome) {
         Some(v1::publish_outcome::Outcome::Result(result)) => Ok(Published::of(result, own_key)),
-        Some(v1::publish_outcome::Outcome::Error(v1::Error { code, detail })) => {
+        Some(v1::publish_outcome::Outcome::Error(error)) => {
+            // Only a quota's time says when there is room. The others spread callers out, as the client's own pauses do.
+            let is_known = error.code == Code::RateLimited.as_str() && error.retry_ms > 0;
             Err(ClientError::Refused {
-                code,
-                detail,
-                retry: None,
+                code: error.code,
+                detail: error.detail,
+                retry: is_known.then(|| Duration::from_millis(error.retry_ms)),
             })
         }
         None => Err(ClientError::no_answer("an answer without an outcome")),

@@ -223,13 +223,18 @@ impl Attempts<'_> {
         answer.map(Response::into_inner)
     }
 
+    /// The newest attempt, or an earlier one, may have done some of it.
+    pub(crate) fn note_unknown(&mut self) {
+        self.unknown.get_or_insert(self.newest);
+    }
+
     /// Waits before the next attempt.
     ///
     /// # Errors
     /// What to tell the caller, when there is to be none.
     pub(crate) async fn after(&mut self, error: ClientError) -> Result<(), ClientError> {
         if error.is_unknown() {
-            self.unknown.get_or_insert(self.newest);
+            self.note_unknown();
         }
         let any_answers = self.shared.endpoints.any_answers();
         self.tried.note_failure(&error, any_answers);

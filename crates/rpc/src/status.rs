@@ -1,6 +1,6 @@
 //! The one table from errors to what a gRPC caller sees: a status, and the code in `google.rpc.ErrorInfo`.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{cell::LazyCell, collections::HashMap, sync::Arc, time::Duration};
 
 use halley_env::Rng;
 use halley_hub::{HistoryError, SubscribeError};
@@ -35,14 +35,38 @@ impl Refuser {
 
     /// When to try again, spread so that those refused together do not come back together.
     pub(crate) fn retry(&self, code: Code) -> Option<Duration> {
-        let (least, spread) = match code {
-            Code::Draining => (20, 480),
-            Code::NoLeader => (200, 800),
-            Code::Overloaded | Code::RateLimited => (250, 1_750),
-            _ => return None,
-        };
-        Some(Duration::from_millis(least + self.rng.below(spread)))
+        retry(code, || self.rng.next_u64())
     }
+
+    /// Makes the errors inside one answer. One draw gives their times to try again, so that their events keep their order.
+    pub(crate) fn in_answer(&self) -> impl Fn(Rejection) -> v1::Error {
+        let drawn = LazyCell::new(|| self.rng.next_u64());
+        move |rejection| {
+            note_limit(&rejection);
+            let (code, known) = (rejection.code, rejection.retry_after);
+            v1::Error {
+                code: code.as_str().to_owned(),
+                detail: rejection.detail,
+                retry_ms: known.or_else(|| retry(code, || *drawn)).map_or(0, ms_above),
+            }
+        }
+    }
+}
+
+/// When to try again after a refusal that passes.
+fn retry(code: Code, draw: impl FnOnce() -> u64) -> Option<Duration> {
+    let (least, spread) = match code {
+        Code::Draining => (20, 480),
+        Code::NoLeader => (200, 800),
+        Code::Overloaded | Code::RateLimited => (250, 1_750),
+        _ => return None,
+    };
+    Some(Duration::from_millis(least + draw() % spread))
+}
+
+/// The next whole number of milliseconds, so that nobody comes too early.
+fn ms_above(time: Duration) -> u64 {
+    u64::try_from(time.as_millis() + 1).unwrap_or(u64::MAX)
 }
 
 fn status(rejection: &Rejection, retry: Option<Duration>) -> Status {
@@ -54,8 +78,7 @@ fn status(rejection: &Rejection, retry: Option<Duration>) -> Status {
     let mut metadata = MetadataMap::new();
     // Clients that try again by themselves wait for so long.
     if let Some(retry) = retry.filter(|_| rejection.code == Code::RateLimited) {
-        let ms = u64::try_from(retry.as_millis()).unwrap_or(u64::MAX);
-        metadata.insert("grpc-retry-pushback-ms", (ms + 1).into());
+        metadata.insert("grpc-retry-pushback-ms", ms_above(retry).into());
     }
     Status::with_error_details_and_metadata(
         grpc_code(rejection.code),
@@ -174,15 +197,6 @@ pub(crate) fn of_admin(error: &AdminError) -> Rejection {
 fn note_limit(rejection: &Rejection) {
     if let Some(limit) = rejection.limit {
         metrics::counter!("halley_limit_exceeded_total", "limit" => limit).increment(1);
-    }
-}
-
-/// An error inside an answer.
-pub(crate) fn in_answer(rejection: Rejection) -> v1::Error {
-    note_limit(&rejection);
-    v1::Error {
-        code: rejection.code.as_str().to_owned(),
-        detail: rejection.detail,
     }
 }
 

@@ -18,6 +18,9 @@ use crate::proto::v1::{
 /// Events of 64 KiB, 2 MiB together, that a subscription has before it with [`Broker::fall_behind`].
 const BACKLOG: u64 = 32;
 
+/// What a refused event is asked to wait: longer than any test does.
+pub(super) const RETRY_MS: u64 = 600_000;
+
 /// What befalls one call, or one event of a batch or stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
@@ -209,6 +212,7 @@ fn refused(code: &str) -> Outcome {
     Outcome::Error(v1::Error {
         code: code.to_owned(),
         detail: "by script".to_owned(),
+        retry_ms: RETRY_MS,
     })
 }
 
@@ -217,6 +221,7 @@ fn crowded() -> Outcome {
     Outcome::Error(v1::Error {
         code: "overloaded".to_owned(),
         detail: "bytes of idempotency keys: 67108870 of 67108864 in use".to_owned(),
+        retry_ms: RETRY_MS,
     })
 }
 

@@ -1,7 +1,7 @@
 //! Batches and streams: what is sent again, and in which order it is stored.
 
 use super::{
-    broker::{Broker, Fate::*},
+    broker::{Broker, Fate::*, RETRY_MS},
     *,
 };
 use crate::Publish;
@@ -33,6 +33,32 @@ async fn of_a_batch_only_what_failed_is_sent_again() {
         4,
         "nothing was sent again that had been stored"
     );
+}
+
+#[tokio::test]
+async fn a_batch_ends_at_once_where_its_quota_has_no_room_in_time() {
+    let (broker, address) = Broker::start(&[Well, Refused("rate_limited")]).await;
+    let results = within("a batch", client(&[address]).publish_batch(events(2))).await;
+    let refused = results.expect("answered").remove(1).expect_err("too late");
+    assert_eq!(refused.retry(), Some(Duration::from_millis(RETRY_MS)));
+    assert_eq!(broker.log(), ["0"]);
+}
+
+#[tokio::test]
+async fn a_batch_leaves_a_node_that_cannot_store_its_events() {
+    for (code, leaves) in [
+        ("no_leader", true),
+        ("draining", true),
+        ("overloaded", false),
+    ] {
+        let (first, address) = Broker::start(&[Well, Refused(code)]).await;
+        let (second, other) = Broker::start(&[]).await;
+        let client = client(&[address, other]);
+        let results = within("a batch", client.publish_batch(events(3))).await;
+        assert!(results.expect("answered").iter().all(Result::is_ok));
+        assert_eq!(second.log().len(), if leaves { 2 } else { 0 }, "{code}");
+        assert_eq!([first.log(), second.log()].concat(), in_order(3));
+    }
 }
 
 #[tokio::test]

@@ -56,6 +56,9 @@ pub struct Error {
     pub code: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub detail: ::prost::alloc::string::String,
+    /// As in google.rpc.RetryInfo: milliseconds to wait before sending it again. 0 where no time is named.
+    #[prost(uint64, tag = "3")]
+    pub retry_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PublishOutcome {

@@ -92,14 +92,15 @@ pub(super) async fn batch(
     access.allow_batch(&who.caller, &mut batch).await;
     let published = broker.publisher.publish_batch(who.address, batch, deadline);
     let results = names.into_iter().zip(published.await);
+    let in_answer = broker.refuser.in_answer();
     let results = results.map(|(channel, published)| {
         let outcome = match published {
             Ok((published, place)) => {
                 Outcome::Result(forms::result(channel.clone(), published, &place))
             }
-            Err(BatchError::Asked(rejection)) => Outcome::Error(status::in_answer(rejection)),
+            Err(BatchError::Asked(rejection)) => Outcome::Error(in_answer(rejection)),
             Err(BatchError::Publish(error)) => {
-                Outcome::Error(status::in_answer(status::of_publish(&error)))
+                Outcome::Error(in_answer(status::of_publish(&error)))
             }
         };
         v1::PublishOutcome {

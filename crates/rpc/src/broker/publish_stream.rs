@@ -222,7 +222,7 @@ impl Publishing {
             Ok((published, place)) => {
                 Outcome::Result(forms::result(channel.clone(), published, &place))
             }
-            Err(rejection) => Outcome::Error(status::in_answer(rejection)),
+            Err(rejection) => Outcome::Error(self.broker.refuser.in_answer()(rejection)),
         };
         let outcome = v1::PublishOutcome {
             outcome: Some(outcome),

@@ -29,6 +29,12 @@ fn every_code_is_in_the_details() {
             retry.is_some(),
             status.code() == tonic::Code::Unavailable || code == Code::RateLimited
         );
+        let refuser = refuser();
+        let [first, second] = ["one", "two"]
+            .map(|why| Rejection::new(code, why))
+            .map(refuser.in_answer());
+        assert_eq!(first.retry_ms > 0, retry.is_some(), "{code:?}");
+        assert_eq!(first.retry_ms, second.retry_ms, "{code:?}");
     }
 }
 
@@ -46,6 +52,8 @@ fn who_has_used_up_a_quota_learns_when_there_is_room() {
     assert_eq!(retry.retry_delay, exceeded.retry_after);
     let pushback = status.metadata().get("grpc-retry-pushback-ms");
     assert_eq!(pushback.map(|ms| ms.as_bytes()), Some(&b"1251"[..]));
+    let in_answer = refuser().in_answer()(of_quota(&exceeded));
+    assert_eq!(in_answer.retry_ms, 1_251);
 }
 
 #[test]

@@ -191,3 +191,31 @@ async fn deleted_offsets_never_restart() {
     assert_eq!(page.events.len(), 1);
     node.stop().await;
 }
+
+#[tokio::test]
+async fn events_of_a_batch_or_a_stream_are_told_when_to_come_back() {
+    let node = Node::start().await;
+    node.log.close().await;
+    let mut client = node.client.clone();
+    let told = |answer: v1::PublishOutcome| match answer.outcome {
+        Some(Outcome::Error(error)) => (error.code, error.retry_ms > 0),
+        other => panic!("{other:?}"),
+    };
+    let expected = [("draining".into(), true), ("channel_invalid".into(), false)];
+
+    let events = vec![json("/a", "1"), json("no", "1")];
+    let batch = client.publish_batch(v1::PublishBatchRequest { events });
+    let results = within("a batch", batch).await.expect("answered");
+    let results = results.into_inner().results.into_iter();
+    assert_eq!(results.map(told).collect::<Vec<_>>(), expected);
+
+    let events = [stream::numbered("/a", 1), stream::numbered("no", 2)].map(stream::first);
+    let opening = client.publish_stream(futures_util::stream::iter(events));
+    let mut answers = within("a stream", opening).await.expect("opened");
+    for expected in expected {
+        let answer = within("an answer", answers.get_mut().message()).await;
+        let outcome = answer.expect("answered").and_then(|it| it.outcome);
+        assert_eq!(outcome.map(told), Some(expected));
+    }
+    node.stop().await;
+}
