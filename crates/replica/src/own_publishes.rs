@@ -1,6 +1,6 @@
 //! Whoever publishes through a follower may read there next, and expects his event. The follower has it only once it hears of
-//! the commit, and to tell it at once takes a message for each entry. That is asked for where somebody has read lately; elsewhere
-//! readers wait for the commit instead.
+//! the commit, and to tell it at once takes a message for each entry. That is asked for where somebody has read lately. The answer
+//! may be quicker even then, so readers wait for the commit, unless the shard has subscribers here.
 //!
 //! Invariant: no reader waits beyond [`limits::OWN_COMMIT_AWAITED_MAX`] after a publish was answered. Only a cursor makes sure.
 
@@ -25,7 +25,7 @@ struct State {
     late: Option<LateCommit>,
 }
 
-/// The newest publish that was answered here though its commit was not asked for at once.
+/// The newest publish or deletion that was answered here, perhaps before its commit came.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LateCommit {
     revision: Revision,
@@ -42,13 +42,14 @@ impl OwnPublishes {
         now < self.state().readers_expected_until
     }
 
-    /// Publishes whose commit may come late are about to be answered with `replies`.
+    /// Commands whose commit may come late are about to be answered with `replies`.
     pub(crate) fn note_answered(&self, replies: &[Reply], now: Duration) {
-        let results = replies.iter().flat_map(|reply| match reply {
-            Reply::Published(results) => results.as_slice(),
-            _ => &[],
+        let revisions = replies.iter().filter_map(|reply| match reply {
+            Reply::Published(results) => results.iter().flatten().map(|it| it.revision).max(),
+            Reply::Deleted { revision, .. } => Some(*revision),
+            _ => None,
         });
-        let Some(newest) = results.flatten().map(|it| it.revision).max() else {
+        let Some(newest) = revisions.max() else {
             return;
         };
         let mut state = self.state();

@@ -26,7 +26,6 @@ use crate::{
     node::ShardTime,
     own_publishes::{LateCommit, OwnPublishes},
     packer::Packer,
-    packet::Packet,
     raft::Runtime,
     shard_machine::{ShardMachine, beginning},
     turns::Turns,
@@ -132,8 +131,12 @@ impl Shard {
         time: ShardTime,
     ) -> Result<Arc<Self>, String> {
         let source = Source::new(Feed::new(beginning()).keeping(feed_entries));
-        let machine = Arc::new(ShardMachine::new(Arc::clone(&source)));
-        let env = ground.env.clone();
+        let (env, own_publishes) = (ground.env.clone(), Arc::default());
+        let machine = Arc::new(ShardMachine::new(
+            Arc::clone(&source),
+            Arc::clone(&own_publishes),
+            Arc::clone(&env.clock),
+        ));
         let name = format!("shard {}", id.get());
         let more = Arc::default();
         let packer = Packer::new(Arc::clone(&more));
@@ -146,7 +149,7 @@ impl Shard {
             group,
             packer,
             turns: Turns::default(),
-            own_publishes: Arc::default(),
+            own_publishes,
             full_in_term: AtomicU64::new(0),
             source,
             gate: Arc::default(),
@@ -156,13 +159,6 @@ impl Shard {
 
     pub(crate) fn gate(&self) -> &Arc<Gate> {
         &self.gate
-    }
-
-    /// Whether nobody here is likely to miss the events of `packet` if its commit comes only with the next entry.
-    pub(crate) fn commit_may_wait(&self, packet: &Packet, now: Duration) -> bool {
-        !self.source.has_interests()
-            && !self.own_publishes.was_read_lately(now)
-            && packet.only_publishes()
     }
 
     /// Whether a commit that comes late may change the answer to `query`, or hold it up.

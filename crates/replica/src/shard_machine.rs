@@ -3,11 +3,13 @@
 use std::{io, sync::Arc};
 
 use bytes::Bytes;
+use halley_env::Clock;
 use halley_log::follow::Source;
 use halley_shard::{Settings, Shard, codec, level};
 
 use crate::{
     malformed::Malformed,
+    own_publishes::OwnPublishes,
     raft::{
         Answer,
         machine::{Frozen, Machine},
@@ -17,11 +19,21 @@ use crate::{
 /// The state of one shard on this node.
 pub(crate) struct ShardMachine {
     source: Arc<Source>,
+    own_publishes: Arc<OwnPublishes>,
+    clock: Arc<dyn Clock>,
 }
 
 impl ShardMachine {
-    pub(crate) fn new(source: Arc<Source>) -> Self {
-        Self { source }
+    pub(crate) fn new(
+        source: Arc<Source>,
+        own_publishes: Arc<OwnPublishes>,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        Self {
+            source,
+            own_publishes,
+            clock,
+        }
     }
 }
 
@@ -35,7 +47,7 @@ impl Machine for ShardMachine {
     }
 
     fn is_read(&self) -> bool {
-        self.source.is_read()
+        self.source.is_read() || self.own_publishes.was_read_lately(self.clock.monotonic())
     }
 
     fn freeze(&self) -> Box<dyn Frozen> {

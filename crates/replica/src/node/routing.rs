@@ -223,13 +223,15 @@ impl Node {
             }
         }
         let clock = &self.env.clock;
-        let commit_may_wait = to != self.me() && shard.commit_may_wait(packet, clock.monotonic());
+        // Subscribers would be held up with each reader that waits for a commit.
+        let readers_wait = to != self.me() && !shard.source.has_interests();
         // While this lives, the leader is asked to tell this node of commits at once.
-        let _expected = (!commit_may_wait).then(|| shard.source.expect_readers());
+        let _expected =
+            (!readers_wait || !packet.only_publishes()).then(|| shard.source.expect_readers());
         let sent = self.send(shard, to, packet.clone());
         turn.note_sent(to);
         let mut ended = |outcome: packer::Outcome| {
-            if commit_may_wait && let packer::Outcome::Replies(replies) = &outcome {
+            if readers_wait && let packer::Outcome::Replies(replies) = &outcome {
                 shard
                     .own_publishes
                     .note_answered(replies, clock.monotonic());

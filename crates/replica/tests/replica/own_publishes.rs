@@ -25,7 +25,7 @@ async fn with_follower(seed: u64) -> (Cluster, usize) {
 }
 
 /// How many events a node says that the channel has.
-async fn events(cluster: &Cluster, node: usize, deadline: Duration) -> u64 {
+pub(crate) async fn events(cluster: &Cluster, node: usize, deadline: Duration) -> u64 {
     let (replica, query) = (cluster.replica(node), ReadQuery::Channel(channel()));
     match replica.read(SHARD, query, Revision::ZERO, deadline).await {
         Ok(ReadAnswer::Channel(info)) => info.map_or(0, |info| info.events),
@@ -77,6 +77,25 @@ async fn the_first_readers_find_what_was_published_there() {
     let (began, read) = (Instant::now(), || events(&cluster, follower, DEADLINE));
     assert_eq!(tokio::join!(read(), read()), (3, 3));
     assert!(began.elapsed() < Duration::from_millis(10));
+}
+
+#[tokio::test(start_paused = true)]
+async fn later_readers_find_it_too_and_nothing_that_was_deleted_there() {
+    let (cluster, follower) = with_follower(9).await;
+    let (leader, late) = (cluster.leader().await, Duration::from_millis(20));
+    // The follower is answered before it has the entry.
+    cluster.net.slow_down(&cluster.address(follower), late);
+    for count in 1..=3 {
+        cluster.publish(follower, 60_000).await;
+        assert_eq!(events(&cluster, follower, DEADLINE).await, count);
+    }
+    cluster.publish(leader, 60_000).await;
+    let deleted = cluster
+        .publisher(follower)
+        .delete(channel(), DEADLINE)
+        .await;
+    assert!(deleted.expect("it is applied").existed);
+    assert_eq!(events(&cluster, follower, DEADLINE).await, 0);
 }
 
 #[tokio::test(start_paused = true)]
