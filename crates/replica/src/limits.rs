@@ -19,11 +19,12 @@ pub(crate) const RETURN_WITHIN_MAX: Duration = Duration::from_millis(2);
 pub(crate) const PACK_BYTES_MAX: usize = 256 * 1024;
 /// Entries of one shard proposed and not yet answered.
 pub(crate) const IN_FLIGHT_MAX: usize = 4;
-/// How long a follower may be told later what is committed, so that it goes with the next entry.
+/// How long a follower may be told later what is committed, so that it goes with the next entry. A spare follower's entries
+/// wait as long.
 pub(crate) const COMMIT_WAITS_MAX: Duration = Duration::from_millis(5);
 /// How long after a publish was answered here a reader waits for a commit that is told so late.
 pub(crate) const OWN_COMMIT_AWAITED_MAX: Duration = Duration::from_millis(50);
-/// How long after a reading a follower asks to be told at once of the commits of its own publishes.
+/// How long after a reading a follower asks for each entry and each commit at once.
 pub(crate) const READERS_EXPECTED_FOR: Duration = Duration::from_secs(10);
 /// Bytes of commands of one shard that wait or are in flight.
 pub(crate) const PROPOSALS_BYTES_MAX: u64 = 8 * 1024 * 1024;

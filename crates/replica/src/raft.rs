@@ -16,6 +16,7 @@ mod pauses;
 mod replicating;
 mod runtime;
 mod search;
+mod spare;
 mod told;
 mod unanswered;
 pub(crate) mod unwritten;

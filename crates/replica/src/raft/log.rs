@@ -20,6 +20,7 @@ use tokio::sync::oneshot;
 use super::{
     Entry, LogId, Types, Vote,
     message::{self, EntryForm, PlaceForm, VoteForm},
+    spare::Committed,
     unwritten::Unwritten,
     voting::Voting,
 };
@@ -37,6 +38,7 @@ pub(crate) struct GroupLog {
     group: GroupId,
     unwritten: Arc<Unwritten>,
     voting: Arc<Voting>,
+    committed: Arc<Committed>,
 }
 
 impl fmt::Debug for GroupLog {
@@ -55,6 +57,7 @@ impl GroupLog {
             group,
             unwritten: Arc::default(),
             voting: Arc::default(),
+            committed: Arc::default(),
         }
     }
 
@@ -66,6 +69,11 @@ impl GroupLog {
     /// What is told how long this log and its clones take to sync a vote.
     pub(crate) fn voting(&self) -> Arc<Voting> {
         Arc::clone(&self.voting)
+    }
+
+    /// How far Raft has told this log or a clone that it is committed.
+    pub(super) fn committed(&self) -> Arc<Committed> {
+        Arc::clone(&self.committed)
     }
 
     /// The index that the next entry gets.
@@ -236,6 +244,7 @@ impl RaftLogStorage<Types> for GroupLog {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        self.committed.note(committed);
         if let Some(committed) = committed {
             let place = message::encode(&PlaceForm::from(committed));
             self.wal.set(self.group, COMMITTED, place, None);

@@ -40,6 +40,7 @@ use super::{
     pauses::Pauses,
     replicating::{Readers, together},
     search::{Next, Search},
+    spare::{Committed, Spare},
     unanswered::Unanswered,
     voting::Voting,
 };
@@ -106,6 +107,7 @@ impl RaftNetworkFactory<Types> for Links {
             lagging: Arc::clone(&self.lagging),
             answered: Arc::clone(&self.answered),
             voting: self.log.voting(),
+            committed: self.log.committed(),
             pauses: Pauses::default(),
             search: Search::new(self.log.clone()),
             clock: Arc::clone(&self.clock),
@@ -126,6 +128,7 @@ pub(crate) struct Link {
     lagging: Arc<Lagging>,
     answered: Arc<Answered>,
     voting: Arc<Voting>,
+    committed: Arc<Committed>,
     pauses: Pauses,
     search: Search,
     clock: Arc<dyn Clock>,
@@ -452,7 +455,8 @@ impl RaftNetworkV2<Types> for Link {
                 .chain(input);
             let readers = Arc::clone(&self.readers);
             let (more, clock) = (Arc::clone(&self.more), Arc::clone(&self.clock));
-            let input = together(input, more, Arc::clone(&readers), clock);
+            let spare = Arc::new(Spare::new(Arc::clone(&self.committed)));
+            let input = together(input, more, Arc::clone(&readers), Arc::clone(&spare), clock);
             let requests = input.map(move |request| {
                 sent.note_sent(&request, now.monotonic());
                 message::encode(&AppendForm::from(&request))
@@ -473,6 +477,7 @@ impl RaftNetworkV2<Types> for Link {
             let (asker, target, group) = (self.asker.clone(), self.target, self.group);
             let note = move |form: AppendedForm| {
                 readers.note(form.is_unread);
+                spare.note_answered(form.acknowledged().map(Into::into));
                 noted(&asker, target, group, &form);
             };
             let lagging = Arc::clone(&self.lagging);

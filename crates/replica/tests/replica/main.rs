@@ -17,5 +17,6 @@ mod replacing;
 mod silent;
 mod slow_replicas;
 mod snapshots;
+mod spare;
 mod telling;
 mod unfit;

@@ -1,11 +1,11 @@
-//! When a follower is sent what: a commit waits a moment for the next entry, and nothing else waits.
+//! When a follower is sent what: a commit waits a moment for the next entry, and entries wait only at a spare follower.
 
 use halley_env::SystemClock;
 use openraft::{EntryPayload, vote::RaftLeaderId as _};
 use tokio::{sync::mpsc, time::Instant};
 
 use super::*;
-use crate::raft::{Entry, LeaderId, LogId, Vote};
+use crate::raft::{Entry, LeaderId, LogId, Vote, spare::Committed};
 
 fn place(index: u64) -> LogId {
     LogId::new(LeaderId::new(1, 1), index)
@@ -30,11 +30,12 @@ pub(in crate::raft) fn request(prev: u64, entries: u64, commit: u64) -> Request 
 
 /// (entry before, entries, committed) of what comes out, and milliseconds until then.
 async fn sent(requests: Vec<Request>, more: bool) -> Vec<((u64, usize, u64), u128)> {
-    sent_to(Arc::default(), requests, more).await
+    sent_to(Arc::default(), Arc::default(), requests, more).await
 }
 
 async fn sent_to(
     readers: Arc<Readers>,
+    spare: Arc<Spare>,
     requests: Vec<Request>,
     more: bool,
 ) -> Vec<((u64, usize, u64), u128)> {
@@ -48,6 +49,7 @@ async fn sent_to(
         queued,
         Arc::new(AtomicBool::new(more)),
         readers,
+        spare,
         Arc::new(SystemClock::new()),
     );
     let mut out = std::pin::pin!(out);
@@ -98,7 +100,13 @@ async fn where_nobody_reads_it_waits_until_somebody_does() {
     let readers = Arc::<Readers>::default();
     readers.note(true);
     let late = limits::COMMIT_WAITS_MAX.as_millis();
-    let seen = sent_to(Arc::clone(&readers), vec![request(7, 0, 7)], false).await;
+    let seen = sent_to(
+        Arc::clone(&readers),
+        Arc::default(),
+        vec![request(7, 0, 7)],
+        false,
+    )
+    .await;
     assert!(
         matches!(seen[..], [((7, 0, 7), at)] if at >= late),
         "{seen:?}"
@@ -107,10 +115,54 @@ async fn where_nobody_reads_it_waits_until_somebody_does() {
         tokio::time::sleep(limits::COMMIT_WAITS_MAX / 5).await;
         readers.note(false);
     };
-    let sending = sent_to(Arc::clone(&readers), vec![request(7, 0, 7)], false);
+    let sending = sent_to(
+        Arc::clone(&readers),
+        Arc::default(),
+        vec![request(7, 0, 7)],
+        false,
+    );
     let (seen, ()) = tokio::join!(sending, coming);
     assert!(
         matches!(seen[..], [((7, 0, 7), at)] if at < late),
         "{seen:?}"
     );
+}
+
+/// A follower without readers that has answered entry 7 after its commit.
+fn unread_and_spare() -> (Arc<Readers>, Arc<Spare>) {
+    let (readers, committed) = (Readers::default(), Committed::default());
+    readers.note(true);
+    committed.note(Some(place(7)));
+    let spare = Spare::new(Arc::new(committed));
+    spare.note_answered(Some(place(7)));
+    (Arc::new(readers), Arc::new(spare))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_spare_follower_gets_no_pauses_while_it_catches_up_and_no_commit_waits_twice() {
+    let (readers, spare) = unread_and_spare();
+    let catching_up = [request(7, 1, 10), request(8, 1, 10), request(9, 1, 10)];
+    let requests = [&catching_up[..], &[request(10, 1, 10), request(11, 0, 11)]].concat();
+    let seen = sent_to(readers, spare, requests, false).await;
+    let late = limits::COMMIT_WAITS_MAX.as_millis();
+    let pauses: Vec<_> = seen.iter().map(|(_, at)| at / late).collect();
+    assert_eq!(pauses, [0, 0, 0, 1, 2], "{seen:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pause_ends_when_readers_come_or_a_commit_has_waited_for_the_follower() {
+    for readers_come in [true, false] {
+        let (readers, spare) = unread_and_spare();
+        let answering = async {
+            tokio::time::sleep(limits::COMMIT_WAITS_MAX / 5).await;
+            match readers_come {
+                true => readers.note(false),
+                false => spare.note_answered(Some(place(8))),
+            }
+        };
+        let requests = vec![request(7, 1, 7), request(8, 1, 7)];
+        let sending = sent_to(Arc::clone(&readers), Arc::clone(&spare), requests, false);
+        let (seen, ()) = tokio::join!(sending, answering);
+        assert_eq!(seen, [((7, 1, 7), 0), ((8, 1, 7), 1)]);
+    }
 }

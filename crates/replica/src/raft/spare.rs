@@ -1,0 +1,60 @@
+//! A *spare* follower is one that the newest commits did not wait for.
+//!
+//! Invariant: the majority that made the newest commit has no spare follower, since each of them had answered before it.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, AtomicU64, Ordering},
+};
+
+use openraft::LogIdOptionExt as _;
+use tokio::sync::Notify;
+
+use super::LogId;
+
+/// How many entries of a group this node knows to be committed.
+#[derive(Debug, Default)]
+pub(super) struct Committed(AtomicU64);
+
+impl Committed {
+    pub(super) fn note(&self, newest: Option<LogId>) {
+        self.0.store(newest.next_index(), Ordering::Release);
+    }
+}
+
+/// Whether the follower of one stream is spare. At first it is not.
+#[derive(Debug, Default)]
+pub(super) struct Spare {
+    committed: Arc<Committed>,
+    is_spare: AtomicBool,
+    needed: Notify,
+}
+
+impl Spare {
+    pub(super) fn new(committed: Arc<Committed>) -> Self {
+        Self {
+            committed,
+            ..Self::default()
+        }
+    }
+
+    /// The follower has everything up to `matched`, which Raft is about to be told.
+    pub(super) fn note_answered(&self, matched: Option<LogId>) {
+        let is_spare = matched.next_index() <= self.committed.0.load(Ordering::Acquire);
+        if self.is_spare.swap(is_spare, Ordering::AcqRel) && !is_spare {
+            self.needed.notify_waiters();
+        }
+    }
+
+    pub(super) fn is_spare(&self) -> bool {
+        self.is_spare.load(Ordering::Acquire)
+    }
+
+    /// Completes once it is not spare.
+    pub(super) async fn needed(&self) {
+        let needed = self.needed.notified();
+        if self.is_spare() {
+            needed.await;
+        }
+    }
+}
