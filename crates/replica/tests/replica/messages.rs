@@ -22,6 +22,8 @@ async fn a_commit_that_readers_wait_for_is_told_at_once_and_needs_no_answer() {
         following.interest(vec![channel], Vec::new());
         reading.spawn(async move { while following.next().await.is_ok() {} });
     }
+    // For so long any reading counts, also without subscribers.
+    tokio::time::sleep(Duration::from_secs(10)).await;
     let leader = cluster.leader().await;
     // Each follower has said that it is read.
     cluster.publish(leader, 10).await;

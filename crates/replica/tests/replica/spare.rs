@@ -89,6 +89,8 @@ async fn a_follower_with_subscribers_gets_each_entry_by_itself() {
     following.interest(vec![channel], Vec::new());
     let mut reading = tokio::task::JoinSet::new();
     reading.spawn(async move { while following.next().await.is_ok() {} });
+    // For so long any reading counts, also without subscribers.
+    sleep(Duration::from_secs(10)).await;
     let _until_it_has_said_so = answers_of(&cluster, leader, spare).await;
     let answers = answers_of(&cluster, leader, spare).await;
     assert!(answers >= PUBLISHES - 1, "{answers} answers");
