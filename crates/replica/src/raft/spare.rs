@@ -1,6 +1,7 @@
 //! A *spare* follower is one that the newest commits did not wait for.
 //!
 //! Invariant: the majority that made the newest commit has no spare follower, since each of them had answered before it.
+//! One that repeats its answer, to say that readers have come, counts as spare until its next answer.
 
 use std::sync::{
     Arc,
