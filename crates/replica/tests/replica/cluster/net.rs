@@ -178,12 +178,14 @@ impl Net {
         self.state().plugged.get(to).cloned().filter(|_| passes)
     }
 
-    /// Completes when nothing passes from `a` to `b` or back, or `b` is gone.
+    /// Completes when nothing passes from `a` to `b` or back, or one of them is gone.
     async fn broken(&self, a: &str, b: &str) {
         loop {
             let mut changed = std::pin::pin!(self.changed.notified());
             changed.as_mut().enable();
-            let there = self.state().plugged.contains_key(b);
+            let there = [a, b]
+                .iter()
+                .all(|it| self.state().plugged.contains_key(*it));
             if !there || !self.connects(a, b) || !self.passes(b, a) {
                 return;
             }
@@ -281,7 +283,12 @@ impl Peers for Cable {
 
     fn is_gone(&self, to: &str) -> BoxFuture<'_, bool> {
         let to = to.to_owned();
+        let way = (self.own.clone(), to.clone());
+        let queued = self.net.state().queued.get(&way).copied();
         Box::pin(async move {
+            if let Some(time) = queued {
+                tokio::time::sleep(time).await;
+            }
             let is_there = self.net.reach(&self.own, &to).await.is_some();
             !is_there && self.net.passes(&self.own, &to) && self.net.passes(&to, &self.own)
         })
