@@ -5,6 +5,7 @@
 
 pub(crate) mod answered;
 pub(crate) mod arriving;
+mod flag;
 mod heartbeat;
 pub(crate) mod lagging;
 pub(crate) mod log;

@@ -14,9 +14,8 @@ use std::{
 use futures_util::{Stream, StreamExt as _, future::poll_immediate, stream};
 use halley_env::Clock;
 use openraft::raft::AppendEntriesRequest;
-use tokio::sync::Notify;
 
-use super::{Types, arriving::bytes_of, spare::Spare};
+use super::{Types, arriving::bytes_of, flag::Flag, spare::Spare};
 use crate::limits;
 
 type Request = AppendEntriesRequest<Types>;
@@ -24,28 +23,22 @@ type Request = AppendEntriesRequest<Types>;
 /// Whether anybody reads the group at a follower, as that has said.
 #[derive(Debug, Default)]
 pub(super) struct Readers {
-    none: AtomicBool,
-    come: Notify,
+    none: Flag,
 }
 
 impl Readers {
     /// The follower has said it again.
     pub(super) fn note(&self, is_unread: bool) {
-        if self.none.swap(is_unread, Ordering::AcqRel) && !is_unread {
-            self.come.notify_waiters();
-        }
+        self.none.set(is_unread);
     }
 
     fn are_none(&self) -> bool {
-        self.none.load(Ordering::Acquire)
+        self.none.is_set()
     }
 
     /// Completes once there are some.
     async fn come(&self) {
-        let come = self.come.notified();
-        if self.are_none() {
-            come.await;
-        }
+        self.none.cleared().await;
     }
 }
 

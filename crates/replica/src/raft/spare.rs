@@ -5,13 +5,12 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicBool, AtomicU64, Ordering},
+    atomic::{AtomicU64, Ordering},
 };
 
 use openraft::LogIdOptionExt as _;
-use tokio::sync::Notify;
 
-use super::LogId;
+use super::{LogId, flag::Flag};
 
 /// How many entries of a group this node knows to be committed.
 #[derive(Debug, Default)]
@@ -27,8 +26,7 @@ impl Committed {
 #[derive(Debug, Default)]
 pub(super) struct Spare {
     committed: Arc<Committed>,
-    is_spare: AtomicBool,
-    needed: Notify,
+    is_spare: Flag,
 }
 
 impl Spare {
@@ -42,20 +40,15 @@ impl Spare {
     /// The follower has everything up to `matched`, which Raft is about to be told.
     pub(super) fn note_answered(&self, matched: Option<LogId>) {
         let is_spare = matched.next_index() <= self.committed.0.load(Ordering::Acquire);
-        if self.is_spare.swap(is_spare, Ordering::AcqRel) && !is_spare {
-            self.needed.notify_waiters();
-        }
+        self.is_spare.set(is_spare);
     }
 
     pub(super) fn is_spare(&self) -> bool {
-        self.is_spare.load(Ordering::Acquire)
+        self.is_spare.is_set()
     }
 
     /// Completes once it is not spare.
     pub(super) async fn needed(&self) {
-        let needed = self.needed.notified();
-        if self.is_spare() {
-            needed.await;
-        }
+        self.is_spare.cleared().await;
     }
 }
