@@ -13,7 +13,7 @@ use crate::{
     Code, Rejection, json,
     limits::{BODY_BYTES_MAX, Limits},
     media::{self, Kind},
-    request,
+    request::{self, shorten},
 };
 
 pub use body::{channels_named, parse_json, parse_one};
@@ -100,13 +100,6 @@ pub fn check_for(
 
 fn invalid(detail: impl Into<String>) -> Rejection {
     Rejection::new(Code::ParameterInvalid, detail)
-}
-
-/// At most the first 64 characters, for a detail.
-fn shorten(text: &str) -> &str {
-    text.char_indices()
-        .nth(64)
-        .map_or(text, |(end, _)| &text[..end])
 }
 
 /// `text` if it has 1 to `bytes_max` bytes and no control characters.

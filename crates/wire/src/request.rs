@@ -289,7 +289,7 @@ fn invalid(detail: impl Into<String>) -> Rejection {
 }
 
 /// At most the first 64 characters, for a detail.
-fn shorten(text: &str) -> &str {
+pub(crate) fn shorten(text: &str) -> &str {
     text.char_indices()
         .nth(64)
         .map_or(text, |(end, _)| &text[..end])
