@@ -30,7 +30,7 @@ use openraft::{
     errors::{ClientWriteError, RaftError},
     raft::{AppendEntriesRequest, ClientWriteResult, StreamAppendResult, TransferLeaderRequest},
 };
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 use crate::{
     Fatal, Timing,
@@ -98,6 +98,8 @@ pub(crate) struct Group {
     leadership: Arc<Leadership>,
     /// This node may stand for election.
     stands: AtomicBool,
+    /// It has refused a pre-vote to a candidate that cannot replace the leader without it.
+    refused_candidate: Notify,
     closing: Arc<AtomicBool>,
     ticks: Ticks,
     growth: Mutex<growth::Growth>,
@@ -206,6 +208,7 @@ impl Group {
             ground,
             leadership,
             stands: AtomicBool::new(false),
+            refused_candidate: Notify::new(),
             closing,
             ticks,
             growth: Mutex::default(),
@@ -363,10 +366,7 @@ impl Group {
                 Ok(voted) => Say::Voted(voted.into()),
                 Err(error) => Say::Refused(error.to_string()),
             },
-            Ask::PreVote(form) => match self.within(self.raft.pre_vote(form.into())).await {
-                Ok(voted) => Say::Voted(voted.into()),
-                Err(error) => Say::Refused(error.to_string()),
-            },
+            Ask::PreVote(form) => self.answer_pre_vote(form.into()).await,
             Ask::Heartbeat(form) => {
                 self.ticks.note_heard();
                 let request: AppendEntriesRequest<Types> = form.into();

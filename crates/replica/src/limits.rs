@@ -142,9 +142,9 @@ pub(crate) const TURN_PAUSE_MIN: Duration = Duration::from_millis(40);
 const _: () = assert!(TURN_PAUSE_MIN.as_millis() * 2 < TURN_AWAITED_MAX.as_millis());
 /// Bytes of commands sent to another node and not yet answered.
 pub(crate) const SUBMITTED_BYTES_MAX: u64 = 2 * PROPOSALS_BYTES_MAX;
-/// How often a node looks whether the process of a leader has ended whose streams did, and how many times.
-pub(crate) const GONE_LOOK_EVERY: Duration = Duration::from_millis(10);
-pub(crate) const GONE_LOOKS: u32 = 10;
+/// How many times a node looks whether the process of a leader has ended whose streams did, and its first pause, which doubles.
+pub(crate) const GONE_LOOKS: u32 = 8;
+pub(crate) const GONE_PAUSE_MIN: Duration = Duration::from_millis(1);
 /// Those who stand for election in its place do so one after the other, each so often and so many times: then the leader is
 /// missed as any other.
 pub(crate) const STAND_AFTER: Duration = Duration::from_millis(10);

@@ -2,10 +2,15 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use openraft::raft::TransferLeaderRequest;
+use openraft::raft::{TransferLeaderRequest, VoteRequest};
 
 use super::Group;
-use crate::{identity::NodeId, limits, raft::Vote};
+use crate::{
+    identity::NodeId,
+    limits,
+    question::Say,
+    raft::{Types, Vote},
+};
 
 impl Group {
     /// Has another node lead than `gone`, whose process has ended: this one, where it `may` take leaderships over, or the next.
@@ -21,7 +26,7 @@ impl Group {
         // Raft frees the vote for whoever the leadership is handed to. That is somebody else here: nobody stands by this.
         let freeing = TransferLeaderRequest::new(last, gone.get(), None);
         let _ended = self.within(self.raft.handle_transfer_leader(freeing)).await;
-        clock.sleep(self.turn(gone)).await;
+        self.wait_to_stand(self.turn(gone)).await;
         for _ in 0..limits::STAND_TIMES {
             // Also of a leader that is back.
             let is_heard = self.ticks.silence() < clock.monotonic().saturating_sub(began);
@@ -34,7 +39,30 @@ impl Group {
                 let standing = async move { raft.trigger().elect(true).await };
                 let _ended = self.within(standing).await;
             }
-            clock.sleep(limits::STAND_EVERY).await;
+            self.wait_to_stand(limits::STAND_EVERY).await;
+        }
+    }
+
+    /// Answers whether this node would vote for a candidate.
+    pub(super) async fn answer_pre_vote(&self, request: VoteRequest<Types>) -> Say {
+        match self.within(self.raft.pre_vote(request)).await {
+            Ok(voted) => {
+                // Of more voters the candidate may win all the same, and several may have refused it.
+                if !voted.vote_granted && self.known_voters().len() == 3 {
+                    self.refused_candidate.notify_one();
+                }
+                Say::Voted(voted.into())
+            }
+            Err(error) => Say::Refused(error.to_string()),
+        }
+    }
+
+    /// Waits for so much `time`, but not for a candidate that this node has refused: its log is shorter, or it asked too early.
+    async fn wait_to_stand(&self, time: Duration) {
+        tokio::select! {
+            biased;
+            () = self.refused_candidate.notified() => {}
+            () = self.clock().sleep(time) => {}
         }
     }
 

@@ -93,7 +93,7 @@ impl Node {
         let Some(address) = self.asker.address(leader) else {
             return;
         };
-        for _ in 0..limits::GONE_LOOKS {
+        for look in 0..limits::GONE_LOOKS {
             let mut groups = self.groups();
             groups.retain(|group| group.leader() == Some(leader));
             // Its streams also end when others lead.
@@ -109,7 +109,8 @@ impl Node {
                 return;
             }
             // Its listener may close a moment later.
-            self.env.clock.sleep(limits::GONE_LOOK_EVERY).await;
+            let pause = limits::GONE_PAUSE_MIN * 2_u32.pow(look);
+            self.env.clock.sleep(pause).await;
         }
     }
 }

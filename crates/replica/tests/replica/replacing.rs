@@ -35,7 +35,7 @@ impl Cluster {
     }
 
     /// Waits until `node` is that in every group, as `at` sees it.
-    async fn wait_until_is(&self, at: usize, node: usize, standing: Standing) {
+    pub(crate) async fn wait_until_is(&self, at: usize, node: usize, standing: Standing) {
         let name = &self.places[node].name;
         until(&format!("{name} is a {standing:?}"), async || {
             let status = self.status(at).await;
@@ -47,7 +47,7 @@ impl Cluster {
     }
 
     /// Starts a node of another name and address, and waits until `at` has it for a learner.
-    async fn join(&mut self, at: usize) -> usize {
+    pub(crate) async fn join(&mut self, at: usize) -> usize {
         let new = self.add();
         self.start(new).await;
         self.wait_until_is(at, new, Standing::Learner).await;
@@ -56,7 +56,7 @@ impl Cluster {
         new
     }
 
-    async fn replace(&self, at: usize, old: usize, new: usize) {
+    pub(crate) async fn replace(&self, at: usize, old: usize, new: usize) {
         let admin = self.places[at].replica.as_ref().expect("it runs").admin();
         let [old, new] = [old, new].map(|index| &self.places[index].name);
         let replaced = admin.replace(old, new, Duration::from_secs(30)).await;

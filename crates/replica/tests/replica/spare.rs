@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use halley_log::Standing;
 use halley_replica::Timing;
 use halley_shard::{ChannelName, Interest, ShardId};
 use tokio::time::{Instant, sleep};
@@ -16,23 +18,42 @@ const PUBLISHES: u64 = 50;
 const PAUSE: Duration = Duration::from_millis(5);
 /// How much longer its syncs take here, in milliseconds.
 const SLOWER_MS: u64 = 1;
+/// By how much one follower notices later than the other that the leader has ended.
+const NOTICED_LATER: Duration = Duration::from_millis(3);
+/// The messages and syncs of an election take 15 ms here. Waiting for a turn takes at least 6 more.
+const ELECTED_WITHIN: Duration = Duration::from_millis(18);
 
-/// Three replicas right after many publishes: the leader, the quicker follower, and the spare one.
-async fn with_spare(seed: u64) -> (Cluster, [usize; 3]) {
-    let mut cluster = Cluster::new(3, seed);
+/// So many replicas of one shard, and its leader.
+async fn started(count: usize, seed: u64) -> (Cluster, usize) {
+    let mut cluster = Cluster::new(count, seed);
     cluster.shards = 1;
     cluster.net.buffer();
     cluster.start_all().await;
-    for index in 0..3 {
+    for index in 0..count {
         cluster.served(index).await;
     }
     let leader = cluster.leader().await;
+    (cluster, leader)
+}
+
+/// Three replicas right after many publishes: the leader, the quicker follower, and the spare one.
+async fn with_spare(seed: u64) -> (Cluster, [usize; 3]) {
+    let (cluster, leader) = started(3, seed).await;
     let steps = [[0, 1, 2], [0, 2, 1]][usize::from(seed % 2 == 1)];
     let nodes @ [_, _, spare] = steps.map(|step| (leader + step) % 3);
     cluster.places[spare].hang.delay_syncs(SLOWER_MS);
-    let answers = answers_of(&cluster, leader, spare).await;
-    assert!(answers < PUBLISHES * 2 / 3, "{answers} answers");
+    assert_is_spare(&cluster, leader, spare).await;
     (cluster, nodes)
+}
+
+async fn assert_is_spare(cluster: &Cluster, leader: usize, follower: usize) {
+    let answers = answers_of(cluster, leader, follower).await;
+    assert!(answers < PUBLISHES * 2 / 3, "{answers} answers");
+}
+
+async fn assert_gets_each_entry(cluster: &Cluster, leader: usize, follower: usize) {
+    let answers = answers_of(cluster, leader, follower).await;
+    assert!(answers >= PUBLISHES - 1, "{answers} answers");
 }
 
 /// How often `follower` answers the leader during [`PUBLISHES`] publishes.
@@ -77,8 +98,7 @@ async fn a_follower_that_was_read_lately_gets_each_entry_by_itself() {
     let (cluster, [leader, _, spare]) = with_spare(111).await;
     events(&cluster, spare, Duration::ZERO).await;
     let _until_it_has_said_so = answers_of(&cluster, leader, spare).await;
-    let answers = answers_of(&cluster, leader, spare).await;
-    assert!(answers >= PUBLISHES - 1, "{answers} answers");
+    assert_gets_each_entry(&cluster, leader, spare).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -92,8 +112,7 @@ async fn a_follower_with_subscribers_gets_each_entry_by_itself() {
     // For so long any reading counts, also without subscribers.
     sleep(Duration::from_secs(10)).await;
     let _until_it_has_said_so = answers_of(&cluster, leader, spare).await;
-    let answers = answers_of(&cluster, leader, spare).await;
-    assert!(answers >= PUBLISHES - 1, "{answers} answers");
+    assert_gets_each_entry(&cluster, leader, spare).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -117,14 +136,111 @@ async fn only_one_publish_waits_for_the_spare_follower_when_another_disk_hangs()
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_spare_follower_lacks_outlasts_the_leader() {
-    for seed in cluster::seeds(113..119) {
-        let (mut cluster, [leader, _, spare]) = with_spare(seed).await;
+async fn what_a_spare_follower_lacks_outlasts_the_leader_and_does_not_delay_the_next() {
+    // Either follower may have the first turn, and either may notice first.
+    for (seed, late) in cluster::seeds(113..119).flat_map(|seed| [(seed, 1), (seed, 2)]) {
+        let (mut cluster, nodes @ [leader, quick, spare]) = with_spare(seed).await;
+        let (from, to) = (cluster.address(nodes[late]), cluster.address(leader));
+        cluster.net.queue_questions(&from, &to, NOTICED_LATER);
+        let term = cluster.term().await;
+        let submitted = cluster.net.submitted(&cluster.address(quick));
         let stored = leave_behind(&cluster, leader, spare).await;
         let began = Instant::now();
         cluster.cut_power(leader).await;
-        assert_eq!(cluster.publish(spare, 10).await, stored + 1);
+        let elected = async {
+            while cluster.net.submitted(&cluster.address(quick)) == submitted {
+                assert!(began.elapsed() < ELECTED_WITHIN, "{seed}, {late}");
+                sleep(Duration::from_millis(1)).await;
+            }
+        };
+        let (offset, ()) = tokio::join!(cluster.publish(spare, 10), elected);
+        assert_eq!(offset, stored + 1);
+        assert_eq!(cluster.leaders(spare).await[1].1, term + 1, "one election");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_two_spare_followers_of_five_lack_outlasts_two_other_replicas() {
+    for seed in cluster::seeds(120..124) {
+        let (mut cluster, leader) = started(5, seed).await;
+        let mut followers = [1, 2, 3, 4].map(|step| (leader + step) % 5);
+        followers.rotate_left((seed % 4) as usize);
+        let [lost, quick, spares @ ..] = followers;
+        for spare in spares {
+            cluster.places[spare].hang.delay_syncs(SLOWER_MS);
+        }
+        for spare in spares {
+            assert_is_spare(&cluster, leader, spare).await;
+        }
+        for needed in [lost, quick] {
+            assert_gets_each_entry(&cluster, leader, needed).await;
+        }
+        let stored = leave_behind(&cluster, leader, spares[0]).await;
+        let began = Instant::now();
+        cluster.cut_power(leader).await;
+        cluster.cut_power(lost).await;
+        assert_eq!(cluster.publish(spares[0], 10).await, stored + 1);
         let took = began.elapsed();
         assert!(took < Timing::default().election_min / 2, "{took:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_hands_over_to_a_spare_follower_that_lacks_entries() {
+    for seed in cluster::seeds(124..126) {
+        let (cluster, [leader, quick, spare]) = with_spare(seed).await;
+        let deadline = Duration::from_secs(3);
+        // Whoever has handed over takes nothing.
+        cluster.replica(quick).hand_over(deadline).await;
+        let stored = leave_behind(&cluster, leader, spare).await;
+        let publishing = async {
+            for offset in (stored + 1)..=(stored + PUBLISHES) {
+                let began = Instant::now();
+                assert_eq!(cluster.publish(leader, 10).await, offset);
+                let took = began.elapsed();
+                assert!(took < Timing::default().election_min / 2, "{took:?}");
+            }
+        };
+        tokio::join!(cluster.replica(leader).hand_over(deadline), publishing);
+        assert_eq!(cluster.leader().await, spare);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn publishes_go_on_while_either_follower_is_replaced() {
+    for old in [1, 2] {
+        let (mut cluster, nodes @ [leader, ..]) = with_spare(126).await;
+        let new = cluster.join(leader).await;
+        let replacing = async {
+            cluster.replace(leader, nodes[old], new).await;
+            cluster.wait_until_is(leader, new, Standing::Voter).await;
+        };
+        let publishing = async {
+            loop {
+                let took = time_of_publish(&cluster, leader).await;
+                assert!(took < PAUSE * 2, "{old}: {took:?}");
+            }
+        };
+        tokio::select! {
+            biased;
+            () = replacing => {}
+            () = publishing => {}
+        }
+        let stored = cluster.publish(leader, 10).await;
+        cluster.cut_power(leader).await;
+        assert_eq!(cluster.publish(new, 10).await, stored + 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_spare_follower_keeps_up_where_a_pause_gathers_more_than_a_message_takes() {
+    let (cluster, [leader, _, spare]) = with_spare(127).await;
+    let publisher = async |_| {
+        for _ in 0..PUBLISHES / 2 {
+            cluster.publish(leader, 256 * 1024).await;
+        }
+    };
+    join_all((0..4).map(publisher)).await;
+    sleep(PAUSE * 2).await;
+    assert_eq!(cluster.lacks(leader, spare).await, 0);
 }
