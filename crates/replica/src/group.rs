@@ -7,6 +7,7 @@ mod growth;
 mod holding;
 mod lanes;
 mod leadership;
+mod refusal;
 mod replacing;
 mod upkeep;
 
@@ -30,7 +31,7 @@ use openraft::{
     errors::{ClientWriteError, RaftError},
     raft::{AppendEntriesRequest, ClientWriteResult, StreamAppendResult, TransferLeaderRequest},
 };
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::oneshot;
 
 use crate::{
     Fatal, Timing,
@@ -98,8 +99,7 @@ pub(crate) struct Group {
     leadership: Arc<Leadership>,
     /// This node may stand for election.
     stands: AtomicBool,
-    /// It has refused a pre-vote to a candidate that cannot replace the leader without it.
-    refused_candidate: Notify,
+    refusal: refusal::Refusal,
     closing: Arc<AtomicBool>,
     ticks: Ticks,
     growth: Mutex<growth::Growth>,
@@ -208,7 +208,7 @@ impl Group {
             ground,
             leadership,
             stands: AtomicBool::new(false),
-            refused_candidate: Notify::new(),
+            refusal: refusal::Refusal::default(),
             closing,
             ticks,
             growth: Mutex::default(),

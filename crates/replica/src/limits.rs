@@ -145,11 +145,11 @@ pub(crate) const SUBMITTED_BYTES_MAX: u64 = 2 * PROPOSALS_BYTES_MAX;
 /// How many times a node looks whether the process of a leader has ended whose streams did, and its first pause, which doubles.
 pub(crate) const GONE_LOOKS: u32 = 8;
 pub(crate) const GONE_PAUSE_MIN: Duration = Duration::from_millis(1);
-/// Those who stand for election in its place do so one after the other, each so often and so many times: then the leader is
+/// Those who stand for election in its place do so one after the other, each so often and for so long: then the leader is
 /// missed as any other.
 pub(crate) const STAND_AFTER: Duration = Duration::from_millis(10);
 pub(crate) const STAND_EVERY: Duration = Duration::from_millis(20);
-pub(crate) const STAND_TIMES: u32 = 10;
+pub(crate) const STAND_FOR: Duration = Duration::from_millis(200);
 /// Bytes of the newest entries of each group kept in memory for followers.
 pub(crate) const CACHE_BYTES: usize = 8 * 1024 * 1024;
 /// How often the formation is looked at.

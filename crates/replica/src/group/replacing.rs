@@ -15,7 +15,7 @@ use crate::{
 impl Group {
     /// Has another node lead than `gone`, whose process has ended: this one, where it `may` take leaderships over, or the next.
     pub(crate) async fn replace(&self, gone: NodeId, may: impl Fn() -> bool) {
-        let clock = &self.ground.env.clock;
+        let clock = self.clock().as_ref();
         let began = clock.monotonic();
         let Some(last) = self.vote().await else {
             return;
@@ -26,8 +26,9 @@ impl Group {
         // Raft frees the vote for whoever the leadership is handed to. That is somebody else here: nobody stands by this.
         let freeing = TransferLeaderRequest::new(last, gone.get(), None);
         let _ended = self.within(self.raft.handle_transfer_leader(freeing)).await;
-        self.wait_to_stand(self.turn(gone)).await;
-        for _ in 0..limits::STAND_TIMES {
+        self.refusal.wait(self.turn(gone), clock).await;
+        let ends = clock.monotonic() + limits::STAND_FOR;
+        while clock.monotonic() < ends {
             // Also of a leader that is back.
             let is_heard = self.ticks.silence() < clock.monotonic().saturating_sub(began);
             if is_heard || self.vote().await != Some(last) {
@@ -39,7 +40,7 @@ impl Group {
                 let standing = async move { raft.trigger().elect(true).await };
                 let _ended = self.within(standing).await;
             }
-            self.wait_to_stand(limits::STAND_EVERY).await;
+            self.refusal.wait(limits::STAND_EVERY, clock).await;
         }
     }
 
@@ -47,22 +48,13 @@ impl Group {
     pub(super) async fn answer_pre_vote(&self, request: VoteRequest<Types>) -> Say {
         match self.within(self.raft.pre_vote(request)).await {
             Ok(voted) => {
-                // Of more voters the candidate may win all the same, and several may have refused it.
-                if !voted.vote_granted && self.known_voters().len() == 3 {
-                    self.refused_candidate.notify_one();
+                if !voted.vote_granted {
+                    let voters = self.known_voters().len();
+                    self.refusal.note(voters, self.clock().as_ref());
                 }
                 Say::Voted(voted.into())
             }
             Err(error) => Say::Refused(error.to_string()),
-        }
-    }
-
-    /// Waits for so much `time`, but not for a candidate that this node has refused: its log is shorter, or it asked too early.
-    async fn wait_to_stand(&self, time: Duration) {
-        tokio::select! {
-            biased;
-            () = self.refused_candidate.notified() => {}
-            () = self.clock().sleep(time) => {}
         }
     }
 

@@ -26,6 +26,24 @@ async fn a_leader_whose_process_has_ended_is_replaced_before_it_would_be_missed(
 }
 
 #[tokio::test(start_paused = true)]
+async fn followers_with_equal_logs_elect_soon_however_far_apart_they_notice() {
+    // Around the turns and the second tries, where both may stand at once.
+    let delays = [2, 9, 10, 11, 19, 20, 21, 30];
+    for (after, ms) in delays.into_iter().flat_map(|ms| [(1, ms), (2, ms)]) {
+        let mut cluster = Cluster::three(106).await;
+        let leader = cluster.leader().await;
+        let (late, delay) = ((leader + after) % 3, Duration::from_millis(ms));
+        let (from, to) = (cluster.address(late), cluster.address(leader));
+        cluster.net.queue_questions(&from, &to, delay);
+        let began = Instant::now();
+        cluster.cut_power(leader).await;
+        assert_eq!(cluster.publish(late, 10).await, 1);
+        let (took, most) = (began.elapsed(), Timing::default().election_min / 2);
+        assert!(took < most, "{after}, {ms}: {took:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_leader_whose_connections_broke_stays() {
     let cluster = Cluster::three(95).await;
     let leader = cluster.leader().await;

@@ -142,11 +142,11 @@ async fn what_a_spare_follower_lacks_outlasts_the_leader_and_does_not_delay_the_
         let (mut cluster, nodes @ [leader, quick, spare]) = with_spare(seed).await;
         let (from, to) = (cluster.address(nodes[late]), cluster.address(leader));
         cluster.net.queue_questions(&from, &to, NOTICED_LATER);
-        let term = cluster.term().await;
         let submitted = cluster.net.submitted(&cluster.address(quick));
         let stored = leave_behind(&cluster, leader, spare).await;
         let began = Instant::now();
         cluster.cut_power(leader).await;
+        // The publish is sent on as soon as the winner is known.
         let elected = async {
             while cluster.net.submitted(&cluster.address(quick)) == submitted {
                 assert!(began.elapsed() < ELECTED_WITHIN, "{seed}, {late}");
@@ -155,12 +155,11 @@ async fn what_a_spare_follower_lacks_outlasts_the_leader_and_does_not_delay_the_
         };
         let (offset, ()) = tokio::join!(cluster.publish(spare, 10), elected);
         assert_eq!(offset, stored + 1);
-        assert_eq!(cluster.leaders(spare).await[1].1, term + 1, "one election");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_two_spare_followers_of_five_lack_outlasts_two_other_replicas() {
+async fn two_of_five_are_spare_and_what_one_lacks_outlasts_two_other_replicas() {
     for seed in cluster::seeds(120..124) {
         let (mut cluster, leader) = started(5, seed).await;
         let mut followers = [1, 2, 3, 4].map(|step| (leader + step) % 5);
@@ -211,6 +210,7 @@ async fn publishes_go_on_while_either_follower_is_replaced() {
     for old in [1, 2] {
         let (mut cluster, nodes @ [leader, ..]) = with_spare(126).await;
         let new = cluster.join(leader).await;
+        assert_is_spare(&cluster, leader, nodes[2]).await;
         let replacing = async {
             cluster.replace(leader, nodes[old], new).await;
             cluster.wait_until_is(leader, new, Standing::Voter).await;
@@ -226,6 +226,7 @@ async fn publishes_go_on_while_either_follower_is_replaced() {
             () = replacing => {}
             () = publishing => {}
         }
+        cluster.stop(nodes[old]).await;
         let stored = cluster.publish(leader, 10).await;
         cluster.cut_power(leader).await;
         assert_eq!(cluster.publish(new, 10).await, stored + 1);
@@ -233,7 +234,7 @@ async fn publishes_go_on_while_either_follower_is_replaced() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_spare_follower_keeps_up_where_a_pause_gathers_more_than_a_message_takes() {
+async fn a_spare_follower_has_a_burst_of_large_events_right_after_it() {
     let (cluster, [leader, _, spare]) = with_spare(127).await;
     let publisher = async |_| {
         for _ in 0..PUBLISHES / 2 {
