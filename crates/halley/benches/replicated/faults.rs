@@ -1,4 +1,4 @@
-//! A leader is killed, or asked to go: how long until the next acknowledged publish.
+//! A leader is killed, or asked to go: for how long no publish is acknowledged.
 
 use std::{
     sync::{
@@ -24,13 +24,9 @@ const WHOLE: Duration = Duration::from_secs(60);
 /// Both tables, with one shard, so that there is one leader to lose.
 pub(crate) fn run(bench: &Bench) {
     let dev = bench.cluster(1);
-    for (name, measured, signal) in [
-        (
-            "killed (SIGKILL)",
-            "time to the next acknowledgement",
-            Signal::KILL,
-        ),
-        ("asked to go (SIGTERM)", "longest silence", Signal::TERM),
+    for (name, signal) in [
+        ("killed (SIGKILL)", Signal::KILL),
+        ("asked to go (SIGTERM)", Signal::TERM),
     ] {
         let rounds: Vec<Round> = (0..ROUNDS)
             .map(|_| bench.runtime.block_on(round(&dev, signal)))
@@ -40,7 +36,7 @@ pub(crate) fn run(bench: &Bench) {
         let failed: u64 = rounds.iter().map(|round| round.failed).sum();
         let retried: u64 = rounds.iter().map(|round| round.slow).sum();
         println!(
-            "leader {name}, {ROUNDS} times: {measured} median {:.0?}, worst {:.0?}; \
+            "leader {name}, {ROUNDS} times: longest silence median {:.0?}, worst {:.0?}; \
              publishes failed {failed}, over 100 ms {retried}",
             gaps[ROUNDS / 2],
             gaps[ROUNDS - 1],
@@ -95,6 +91,7 @@ async fn whole(dev: &Dev) -> String {
 /// Publishes through the nodes that stay while the leader goes.
 async fn round(dev: &Dev, signal: Signal) -> Round {
     let leader = whole(dev).await;
+    let pid = Pid::from_raw(dev.pid(&leader)).expect("a process id");
     let others: Vec<String> = dev.others(&leader);
     let answers = Arc::new(Mutex::new(Vec::new()));
     let failed = Arc::new(AtomicU64::new(0));
@@ -109,7 +106,7 @@ async fn round(dev: &Dev, signal: Signal) -> Round {
             while Instant::now() < end {
                 let at = Instant::now();
                 match client.publish(Publish::json("/bench/failover", "1")).await {
-                    Ok(_) => answers.lock().expect("no panic").push((at, Instant::now())),
+                    Ok(_) => answers.lock().expect("no panic").push(Instant::now()),
                     Err(_) => {
                         failed.fetch_add(1, Ordering::Relaxed);
                     }
@@ -122,27 +119,17 @@ async fn round(dev: &Dev, signal: Signal) -> Round {
     }
     tokio::time::sleep(AROUND).await;
     let went = Instant::now();
-    let pid = Pid::from_raw(dev.pid(&leader)).expect("a process id");
     kill_process(pid, signal).expect("the leader is there");
     while let Some(ended) = publishers.join_next().await {
         ended.expect("a publisher does not panic");
     }
     let mut answers = answers.lock().expect("no panic").clone();
-    answers.sort_unstable_by_key(|(_, answered)| *answered);
-    // Killed: the next one that was sent afterwards. Asked to go: the longest silence of all.
-    let gap = if signal == Signal::KILL {
-        let next = answers.iter().find(|(sent, _)| *sent > went);
-        next.map_or(AROUND, |(_, answered)| *answered - went)
-    } else {
-        let before = answers.iter().position(|(_, answered)| *answered > went);
-        let from = before.unwrap_or(1).max(1);
-        let silence = |pair: &[(Instant, Instant)]| pair[1].1 - pair[0].1;
-        answers[from - 1..]
-            .windows(2)
-            .map(silence)
-            .max()
-            .unwrap_or(AROUND)
-    };
+    // A cluster that never answers again is silent to the end.
+    answers.push(Instant::now());
+    answers.sort_unstable();
+    // Not the first answer after the signal: that may still be the old leader's.
+    let pauses = answers.windows(2).filter(|pair| pair[1] > went);
+    let gap = pauses.map(|pair| pair[1] - pair[0]).max().unwrap_or(AROUND);
     Round {
         gap,
         failed: failed.load(Ordering::Relaxed),
