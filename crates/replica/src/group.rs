@@ -7,7 +7,7 @@ mod growth;
 mod holding;
 mod lanes;
 mod leadership;
-mod refusal;
+mod refused_candidate;
 mod replacing;
 mod upkeep;
 
@@ -99,7 +99,7 @@ pub(crate) struct Group {
     leadership: Arc<Leadership>,
     /// This node may stand for election.
     stands: AtomicBool,
-    refusal: refusal::Refusal,
+    refused_candidate: refused_candidate::RefusedCandidate,
     closing: Arc<AtomicBool>,
     ticks: Ticks,
     growth: Mutex<growth::Growth>,
@@ -208,7 +208,7 @@ impl Group {
             ground,
             leadership,
             stands: AtomicBool::new(false),
-            refusal: refusal::Refusal::default(),
+            refused_candidate: refused_candidate::RefusedCandidate::default(),
             closing,
             ticks,
             growth: Mutex::default(),

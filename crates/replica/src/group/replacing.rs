@@ -26,7 +26,7 @@ impl Group {
         // Raft frees the vote for whoever the leadership is handed to. That is somebody else here: nobody stands by this.
         let freeing = TransferLeaderRequest::new(last, gone.get(), None);
         let _ended = self.within(self.raft.handle_transfer_leader(freeing)).await;
-        self.refusal.wait(self.turn(gone), clock).await;
+        self.refused_candidate.wait(self.turn(gone), clock).await;
         let ends = clock.monotonic() + limits::STAND_FOR;
         while clock.monotonic() < ends {
             // Also of a leader that is back.
@@ -40,7 +40,9 @@ impl Group {
                 let standing = async move { raft.trigger().elect(true).await };
                 let _ended = self.within(standing).await;
             }
-            self.refusal.wait(limits::STAND_EVERY, clock).await;
+            self.refused_candidate
+                .wait(limits::STAND_EVERY, clock)
+                .await;
         }
     }
 
@@ -50,7 +52,7 @@ impl Group {
             Ok(voted) => {
                 if !voted.vote_granted {
                     let voters = self.known_voters().len();
-                    self.refusal.note(voters, self.clock().as_ref());
+                    self.refused_candidate.note(voters, self.clock().as_ref());
                 }
                 Say::Voted(voted.into())
             }

@@ -14,13 +14,13 @@ use crate::limits;
 
 /// The newest one of a group.
 #[derive(Debug, Default)]
-pub(super) struct Refusal {
+pub(super) struct RefusedCandidate {
     /// On the monotonic clock.
     counts_until: Mutex<Option<Duration>>,
     noted: Notify,
 }
 
-impl Refusal {
+impl RefusedCandidate {
     fn counts_until(&self) -> MutexGuard<'_, Option<Duration>> {
         self.counts_until.lock().expect("nobody panics holding it")
     }
@@ -56,7 +56,7 @@ mod tests {
 
     /// How long each of two waits of 10 ms takes. They begin at 100 ms, and a candidate is refused `at` so many.
     async fn waits(voters: usize, at: u64) -> [u128; 2] {
-        let (refusal, clock) = (Refusal::default(), SystemClock::new());
+        let (refusal, clock) = (RefusedCandidate::default(), SystemClock::new());
         let refusing = async {
             clock.sleep(Duration::from_millis(at)).await;
             refusal.note(voters, &clock);
