@@ -155,6 +155,8 @@ async fn what_a_spare_follower_lacks_outlasts_the_leader_and_does_not_delay_the_
         };
         let (offset, ()) = tokio::join!(cluster.publish(spare, 10), elected);
         assert_eq!(offset, stored + 1);
+        let took = began.elapsed();
+        assert!(took < Timing::default().election_min / 2, "{took:?}");
     }
 }
 
