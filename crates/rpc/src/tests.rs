@@ -11,7 +11,7 @@ mod identity;
 mod joined;
 mod late_copy;
 mod listener;
-mod packets;
+pub(crate) mod packets;
 mod peers;
 mod publish;
 mod read;

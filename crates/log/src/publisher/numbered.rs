@@ -121,11 +121,7 @@ impl Publisher {
         mut admitted: Vec<(Admission, &Publication)>,
         deadline: Duration,
     ) -> Vec<PublishResult> {
-        for (admission, publication) in &admitted {
-            if !admission.is_immediate() {
-                Box::pin(self.wait_for_turn(admission, publication)).await;
-            }
-        }
+        self.wait_for_turns(&mut admitted).await;
         for (admission, _) in &mut admitted {
             admission.paid.fate = Fate::Unknown;
         }
@@ -141,7 +137,19 @@ impl Publisher {
         results
     }
 
-    async fn wait_for_turn(&self, admission: &Admission, publication: &Publication) {
+    /// Waits until all of them go at once; whether a quota has held any back. [`Publisher::publish_admitted`] does so by itself.
+    pub async fn wait_for_turns(&self, admitted: &mut [(Admission, &Publication)]) -> bool {
+        let mut has_waited = false;
+        for (admission, publication) in admitted {
+            if !admission.is_immediate() {
+                has_waited |= Box::pin(self.wait_for_turn(admission, publication)).await;
+                (admission.wait, admission.may_begin_channel) = (Duration::ZERO, false);
+            }
+        }
+        has_waited
+    }
+
+    async fn wait_for_turn(&self, admission: &Admission, publication: &Publication) -> bool {
         let Admission { client, wait, .. } = *admission;
         let mut new = Vec::new();
         if let Some(cluster) = self.log.cluster() {
@@ -155,6 +163,7 @@ impl Publisher {
         }
         new.into_iter()
             .for_each(|channel| self.quotas.note_known(channel));
+        !wait.is_zero()
     }
 
     async fn submit_admitted(

@@ -10,7 +10,10 @@ use halley_log::{
 };
 use halley_shard::{Command, Refusal, Reply, Revision, ShardId, codec, limits::BATCH_EVENTS_MAX};
 
-use super::{packets::Counting, *};
+use super::{
+    packets::{Counting, Fate},
+    *,
+};
 
 /// Commands on their way at most.
 const ROOM: usize = 20;
@@ -147,7 +150,7 @@ const LARGE: usize = 60_000;
 
 /// Has a stream of one publish be refused often enough for that.
 async fn leave_least_allowance(log: &Counting, client: &mut Client) {
-    log.refusals.store(4, Relaxed);
+    log.plan(&[Fate::NoRoom; 4]);
     let small = stream::first(stream::numbered("/a", 1));
     assert_eq!(stream::answers(client, vec![small]).await.0, ["1: /a 1"]);
 }

@@ -1,9 +1,6 @@
 //! Which publishes of a stream reach the log together.
 
-use std::sync::{
-    Mutex,
-    atomic::{AtomicUsize, Ordering::Relaxed},
-};
+use std::{collections::VecDeque, sync::Mutex};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -18,28 +15,41 @@ use tokio::sync::{Notify, RwLock};
 use super::*;
 use crate::limits::STREAM_PACKET_MAX;
 
+/// What becomes of a packet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fate {
+    Answered,
+    NoRoom,
+    /// It is applied all the same.
+    AnswerLost,
+}
+
 /// Notes how many commands it is given at a time.
 #[derive(Debug)]
-pub(super) struct Counting {
+pub(crate) struct Counting {
     pub(super) log: Arc<MemoryLog>,
     packets: Mutex<Vec<usize>>,
     /// It was given a packet.
     pub(super) given: Notify,
     /// Packets wait while somebody holds it for writing.
     pub(super) gate: RwLock<()>,
-    /// For so many more packets it has no room.
-    pub(super) refusals: AtomicUsize,
+    /// Of the next packets. Those after them are answered.
+    fates: Mutex<VecDeque<Fate>>,
 }
 
 impl Counting {
-    pub(super) fn new(log: Arc<MemoryLog>) -> Arc<Self> {
+    pub(crate) fn new(log: Arc<MemoryLog>) -> Arc<Self> {
         Arc::new(Self {
             log,
             packets: Mutex::default(),
             given: Notify::new(),
             gate: RwLock::default(),
-            refusals: AtomicUsize::new(0),
+            fates: Mutex::default(),
         })
+    }
+
+    pub(crate) fn plan(&self, fates: &[Fate]) {
+        self.fates.lock().expect("no panic").extend(fates);
     }
 
     pub(super) fn packets(&self) -> Vec<usize> {
@@ -76,13 +86,17 @@ impl ShardLog for Counting {
         self.given.notify_one();
         Box::pin(async move {
             drop(self.gate.read().await);
-            let fewer = |left: usize| left.checked_sub(1);
-            if self.refusals.fetch_update(Relaxed, Relaxed, fewer).is_ok() {
+            let fate = self.fates.lock().expect("no panic").pop_front();
+            if fate == Some(Fate::NoRoom) {
                 let (what, value, limit) = ("proposals", 1, 1);
                 return vec![Err(LogError::Overloaded { what, value, limit }); commands.len()];
             }
             let each = |command| self.submit(shard, command, deadline);
-            join_all(commands.into_iter().map(each)).await
+            let mut replies = join_all(commands.into_iter().map(each)).await;
+            if fate == Some(Fate::AnswerLost) {
+                replies.fill(Err(LogError::UnknownOutcome));
+            }
+            replies
         })
     }
 

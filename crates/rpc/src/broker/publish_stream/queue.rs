@@ -58,6 +58,8 @@ struct Packet {
     cost: u64,
     /// When the first of them has to be answered.
     ends: Option<Duration>,
+    /// A quota has held it back. That costs neither it nor those behind it their time.
+    has_waited: bool,
 }
 
 impl Packet {
@@ -202,25 +204,29 @@ impl Queue {
     async fn wait(&mut self) {
         tokio::select! {
             biased;
-            Some((Packet { orders, cost, ends, .. }, outcomes)) = self.on_their_way.next() => {
-                self.away -= orders.len();
-                self.note_back(orders[0].1.shard, cost, &outcomes);
-                if outcomes.iter().any(Result::is_ok) {
-                    self.renew_time_of_held();
-                }
-                for ((place, order), outcome) in orders.into_iter().zip(outcomes) {
-                    match outcome.as_ref().err().and_then(refused_for_now) {
-                        Some(_) => self.doubtful.insert(place),
-                        None => self.doubtful.remove(&place),
-                    };
-                    let entry = self.entry(place);
-                    if matches!(outcome, Err(UNKNOWN)) {
-                        (entry.may_be_stored, entry.ends) = (true, ends);
-                    }
-                    entry.state = State::Back(order, outcome);
-                }
-            }
+            Some((packet, outcomes)) = self.on_their_way.next() => self.note_outcomes(packet, outcomes),
             () = over(self.pause.as_mut()) => self.pause = None,
+        }
+    }
+
+    /// Notes what came of each publish of a packet.
+    fn note_outcomes(&mut self, packet: Packet, outcomes: Vec<Outcome>) {
+        let (first, Order { shard, .. }) = packet.orders[0];
+        self.away -= packet.orders.len();
+        self.note_back(shard, packet.cost, &outcomes);
+        for ((place, order), outcome) in packet.orders.into_iter().zip(outcomes) {
+            match outcome.as_ref().err().and_then(refused_for_now) {
+                Some(_) => self.doubtful.insert(place),
+                None => self.doubtful.remove(&place),
+            };
+            let entry = self.entry(place);
+            if matches!(outcome, Err(UNKNOWN)) {
+                (entry.may_be_stored, entry.ends) = (true, packet.ends);
+            }
+            entry.state = State::Back(order, outcome);
+        }
+        if let Some(ends) = packet.ends.filter(|_| packet.has_waited) {
+            self.prolong_from(first, ends);
         }
     }
 
@@ -238,23 +244,20 @@ impl Queue {
         }
     }
 
-    /// Those that wait behind a doubtful one have their time anew: what was just stored may have waited long for its quota.
-    fn renew_time_of_held(&mut self) {
-        let Some(&doubtful) = self.doubtful.first() else {
-            return;
-        };
-        let ends = self.ends();
-        let held = self.waiting.partition_point(|place| *place < doubtful);
-        for index in held..self.waiting.len() {
-            if let Some(own) = &mut self.entry(self.waiting[index]).ends {
-                *own = ends;
+    /// Those from `place` on that have yet to go, or may go again, have time until `ends`. Not one that may be stored: its shard
+    /// would forget it in the end, and store it again.
+    fn prolong_from(&mut self, place: u64, ends: Duration) {
+        let before = self.waiting.partition_point(|it| *it < place);
+        for place in (self.waiting.range(before..)).chain(self.doubtful.range(place..)) {
+            let entry = &mut self.entries[index(*place, self.first)];
+            if !entry.may_be_stored {
+                entry.ends = entry.ends.map(|own| own.max(ends));
             }
         }
     }
 
     fn entry(&mut self, place: u64) -> &mut Entry {
-        let index = usize::try_from(place - self.first).expect("there are few");
-        &mut self.entries[index]
+        &mut self.entries[index(place, self.first)]
     }
 
     fn ends(&self) -> Duration {
@@ -434,11 +437,15 @@ impl Queue {
     fn send(&mut self, mut packet: Packet) {
         let broker = Arc::clone(&self.broker);
         self.on_their_way.push(Box::pin(async move {
+            let publications = packet.orders.iter().map(|(_, order)| &order.publication);
+            let mut admitted: Vec<_> = packet.admissions.drain(..).zip(publications).collect();
+            packet.has_waited = broker.publisher.wait_for_turns(&mut admitted).await;
+            if packet.has_waited {
+                packet.ends = None;
+            }
             let now = broker.env.clock.monotonic();
             let ends = packet.ends.get_or_insert(now + broker.config.deadline);
             let left = ends.saturating_sub(now);
-            let publications = packet.orders.iter().map(|(_, order)| &order.publication);
-            let admitted = packet.admissions.drain(..).zip(publications).collect();
             let outcomes = broker.publisher.publish_admitted(admitted, left).await;
             (packet, outcomes)
         }));
@@ -451,6 +458,11 @@ impl Queue {
             limit: limits::STREAM_IN_FLIGHT_MAX as u64,
         }
     }
+}
+
+/// Where the entry at `place` is among those that begin with `first`.
+fn index(place: u64, first: u64) -> usize {
+    usize::try_from(place - first).expect("there are few")
 }
 
 /// What may be otherwise when it is handed on again.

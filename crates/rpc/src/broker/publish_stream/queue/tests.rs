@@ -2,16 +2,20 @@
 
 use std::net::IpAddr;
 
-use halley_env::Env;
+use halley_env::{Clock, Env, SystemClock};
 use halley_hub::{Hub, HubConfig};
 use halley_log::{
     MemoryConfig, MemoryLog, Publisher,
     quotas::{QuotaConfig, Quotas},
 };
 use halley_shard::{ChannelName, ClusterId, Content, ProducerId, Settings, ShardCount};
+use proptest::{collection::vec, sample::select, test_runner::TestRunner};
 
 use super::*;
-use crate::GrpcConfig;
+use crate::{
+    GrpcConfig,
+    tests::packets::{Counting, Fate},
+};
 
 #[test]
 fn one_whose_time_is_nearly_over_takes_no_fresh_one_along() {
@@ -25,52 +29,185 @@ fn one_whose_time_is_nearly_over_takes_no_fresh_one_along() {
     assert!(!ending(at(1_000)).has_time_for(at(9_000)));
 }
 
-#[tokio::test(start_paused = true)]
-async fn none_is_late_because_another_waited_for_its_quota() {
-    let (env, shards) = (Env::system(), ShardCount::new(1).expect("a shard count"));
-    let config = MemoryConfig {
-        cluster: ClusterId::new(7),
-        shards,
-        settings: Settings::default(),
-    };
-    let log = MemoryLog::start(config, env.clone());
-    // A minute is longer than the deadline.
-    let quotas = QuotaConfig {
-        channels_per_minute: 1,
-        ..QuotaConfig::default()
-    };
-    let quotas = Quotas::new(quotas, Arc::clone(&env.clock));
-    let publisher = Publisher::new(log.clone(), env.clone()).within(quotas);
-    let hub = Hub::start(log, env.clone(), HubConfig::default());
-    let broker = Broker::new(hub, publisher, GrpcConfig::default(), env);
-    let mut queue = Queue::new(Arc::new(broker), IpAddr::from([127, 0, 0, 1]).into());
-    for (sequence, name) in (1..).zip(["/a", "/b", "/a", "/c", "/a"]) {
-        let channel = ChannelName::parse(name).expect("a name");
-        let content = Content {
+/// Its wall time follows the paused one, so that shards forget what is old.
+#[derive(Debug)]
+struct Paused(SystemClock);
+
+impl Clock for Paused {
+    fn monotonic(&self) -> Duration {
+        self.0.monotonic()
+    }
+
+    fn wall_ms(&self) -> u64 {
+        1_800_000_000_000 + u64::try_from(self.monotonic().as_millis()).expect("a short test")
+    }
+
+    fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
+        self.0.sleep(duration)
+    }
+}
+
+/// It has two shards. A client may begin one channel a minute: that is longer than the deadline.
+struct Node {
+    log: Arc<Counting>,
+    broker: Arc<Broker>,
+}
+
+fn shards() -> ShardCount {
+    ShardCount::new(2).expect("a shard count")
+}
+
+/// Even channels are of one shard, odd ones of the other.
+fn publication(channel: u16) -> Publication {
+    let names = (0..100).map(|it| ChannelName::parse(&format!("/{channel}/{it}")));
+    let is_of_shard = |name: &ChannelName| shards().shard_of(name.hash64()).get() == channel % 2;
+    Publication {
+        channel: names.flatten().find(is_of_shard).expect("a name"),
+        content: Content {
             content_type: "text/plain".into(),
             ..Content::default()
-        };
-        let order = Order {
-            shard: shards.shard_of(channel.hash64()),
-            stream: Stream {
-                producer: ProducerId([1; 16]),
-                sequence,
-                previous: (sequence > 1).then(|| sequence - 1),
-            },
-            publication: Publication {
-                channel,
-                content,
-                key: None,
-            },
-        };
-        queue.push(sequence, name.into(), 0, Ok(order));
+        },
+        key: None,
     }
-    let mut stored = Vec::new();
+}
+
+impl Node {
+    /// Channels 0 and 1 have one event each. The next new channel has to wait for so many `minutes`.
+    async fn new(minutes: u16, fates: &[Fate]) -> Self {
+        let env = Env {
+            clock: Arc::new(Paused(SystemClock::new())),
+            ..Env::system()
+        };
+        let config = MemoryConfig {
+            cluster: ClusterId::new(7),
+            shards: shards(),
+            settings: Settings::default(),
+        };
+        let log = Counting::new(MemoryLog::start(config, env.clone()));
+        let quotas = QuotaConfig {
+            channels_per_minute: 1,
+            ..QuotaConfig::default()
+        };
+        let quotas = Quotas::new(quotas, Arc::clone(&env.clock));
+        let publisher = Publisher::new(log.clone(), env.clone()).within(quotas);
+        let hub = Hub::start(log.clone(), env.clone(), HubConfig::default());
+        let broker = Arc::new(Broker::new(hub, publisher, GrpcConfig::default(), env));
+        let node = Self { log, broker };
+        for channel in [0, 1] {
+            node.publish_without_quota(channel).await;
+        }
+        let mut earlier = node.queue(1, &Vec::from_iter(100..100 + minutes));
+        let _given_up = tokio::time::timeout(Duration::from_millis(1), earlier.go_on()).await;
+        node.log.plan(fates);
+        node
+    }
+
+    /// The event's offset.
+    async fn publish_without_quota(&self, channel: u16) -> u64 {
+        let (events, deadline) = (vec![publication(channel)], self.broker.config.deadline);
+        let mut results = self.broker.publisher.publish(events, deadline).await;
+        results.remove(0).expect("stored").0.offset.get()
+    }
+
+    /// That of a stream with a publish to each of `channels`.
+    fn queue(&self, producer: u8, channels: &[u16]) -> Queue {
+        let client = IpAddr::from([127, 0, 0, 1]).into();
+        let mut queue = Queue::new(Arc::clone(&self.broker), client);
+        let mut newest = BTreeMap::new();
+        for (sequence, channel) in (1..).zip(channels) {
+            let shard = ShardId::new(channel % 2);
+            let order = Order {
+                shard,
+                stream: Stream {
+                    producer: ProducerId([producer; 16]),
+                    sequence,
+                    previous: newest.insert(shard, sequence),
+                },
+                publication: publication(*channel),
+            };
+            queue.push(sequence, String::new(), 0, Ok(order));
+        }
+        queue
+    }
+
+    async fn stream(&self, channels: &[u16]) -> Vec<Result<u64, &'static str>> {
+        answers(self.queue(2, channels)).await
+    }
+}
+
+/// What each publish is answered: its offset, or a code.
+async fn answers(mut queue: Queue) -> Vec<Result<u64, &'static str>> {
+    let mut answers = Vec::new();
     while !queue.is_empty() {
         for answered in queue.next().await {
-            answered.answer.expect("it is stored");
-            stored.push(answered.sequence);
+            assert_eq!(answered.sequence, answers.len() as u64 + 1);
+            let answer = answered.answer.map_err(|refused| refused.code.as_str());
+            answers.push(answer.map(|(stored, _)| stored.offset.get()));
         }
     }
-    assert_eq!(stored, [1, 2, 3, 4, 5]);
+    answers
+}
+
+#[tokio::test(start_paused = true)]
+async fn none_is_late_because_another_waited_for_its_quota() {
+    let node = Node::new(0, &[]).await;
+    assert_eq!(node.stream(&[2, 4, 2, 6, 2]).await, [1, 1, 2, 1, 3].map(Ok));
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_that_has_waited_for_its_quota_has_time_to_go_again() {
+    let node = Node::new(1, &[Fate::Answered, Fate::AnswerLost]).await;
+    assert_eq!(node.stream(&[0, 2]).await, [Ok(2), Ok(1)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_that_may_be_stored_does_not_go_again_once_its_shard_has_forgotten_it() {
+    let node = Node::new(1, &[Fate::NoRoom, Fate::AnswerLost]).await;
+    // Fifteen new channels stand between the one that finds no room and the one whose answer is lost.
+    let mut queue = node.queue(2, &Vec::from_iter((0..=30).step_by(2).chain([1])));
+    // Both fates have come before the first is handed on again.
+    let _busy = tokio::time::timeout(Duration::from_millis(1), queue.go_on()).await;
+    assert_eq!(answers(queue).await[15..], [Ok(1), Err("unknown_outcome")]);
+    assert_eq!(node.publish_without_quota(1).await, 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn waits_behind_one_that_finds_no_room_give_it_no_time() {
+    let node = Node::new(1, &[Fate::NoRoom; 10_000]).await;
+    let began = tokio::time::Instant::now();
+    let first = node.queue(2, &[2, 4, 3, 6]).next().await.remove(0);
+    assert_eq!(
+        first.answer.expect_err("no room").code.as_str(),
+        "overloaded"
+    );
+    let most = Duration::from_secs(61) + node.broker.config.deadline;
+    assert!(began.elapsed() < most, "{:?}", began.elapsed());
+}
+
+/// Each is stored once and in order, up to the first whose answer was lost.
+async fn assert_stored(minutes: u16, fates: &[Fate], channels: &[u16]) {
+    let answers = Node::new(minutes, fates).await.stream(channels).await;
+    let mut offsets = BTreeMap::from([(0, 1), (1, 1)]);
+    for (channel, answer) in channels.iter().zip(&answers) {
+        if *answer == Err("unknown_outcome") && fates.contains(&Fate::AnswerLost) {
+            return;
+        }
+        let offset = offsets.entry(*channel).or_default();
+        *offset += 1;
+        assert_eq!(*answer, Ok(*offset), "{answers:?}");
+    }
+}
+
+#[test]
+fn no_wait_for_a_quota_has_a_publish_refused_or_stored_twice() {
+    use Fate::{AnswerLost, Answered, NoRoom};
+    let fates = select(&[Answered, Answered, Answered, NoRoom, NoRoom, AnswerLost]);
+    let cases = (select(&[0, 1, 15]), vec(fates, 0..12), vec(0..6_u16, 1..16));
+    let run = TestRunner::deterministic().run(&cases, |(minutes, fates, channels)| {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_time().start_paused(true).build()?;
+        runtime.block_on(assert_stored(minutes, &fates, &channels));
+        Ok(())
+    });
+    run.expect("every case holds");
 }
