@@ -125,22 +125,27 @@ async fn send(
     }
 }
 
-/// Whether an event is to be sent (again): it has no answer, a passing one, or was `aborted` because of a passing one.
+/// Whether an event is to be sent (again): it has no answer, a passing one, or was `aborted` behind passing ones alone.
 fn is_open(items: &[Item], index: usize) -> bool {
     match &items[index].answer {
         None => true,
         Some(answer) if message::is_passing(answer) => true,
-        Some(Err(ClientError::Refused { code, .. }))
-            if code == halley_wire::Code::Aborted.as_str() =>
-        {
+        Some(Err(error)) if is_aborted(error) => {
             let channel = &items[index].request.channel;
-            let first_failed = items[..index].iter().find(|item| {
-                item.request.channel == *channel && matches!(item.answer, Some(Err(_)))
-            });
-            first_failed.is_some_and(|item| passing(item).is_some())
+            let is_cause = |item: &&Item| {
+                item.request.channel == *channel
+                    && matches!(&item.answer, Some(Err(error)) if !is_aborted(error))
+            };
+            let mut causes = items[..index].iter().filter(is_cause).peekable();
+            causes.peek().is_some()
+                && causes.all(|item| item.answer.as_ref().is_some_and(message::is_passing))
         }
         Some(_) => false,
     }
+}
+
+fn is_aborted(error: &ClientError) -> bool {
+    error.code() == halley_wire::Code::Aborted.as_str()
 }
 
 /// The refusal that decides where and when the rest is sent again. A wait for a quota does not hold up the others.
@@ -198,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_aborted_follows_the_one_that_failed_first() {
+    fn what_was_aborted_goes_again_unless_one_before_it_is_refused_for_good() {
         let items = [
             item("/a", Some("ok")),
             item("/a", Some("overloaded")),
@@ -206,10 +211,13 @@ mod tests {
             item("/a", Some("aborted")),
             item("/b", Some("aborted")),
             item("/c", None),
+            item("/a", Some("aborted")),
+            item("/a", Some("body_invalid")),
+            item("/a", Some("aborted")),
         ];
         let open: Vec<_> = (0..items.len())
             .filter(|index| is_open(&items, *index))
             .collect();
-        assert_eq!(open, [1, 3, 5]);
+        assert_eq!(open, [1, 3, 5, 6]);
     }
 }

@@ -4,10 +4,12 @@
 mod support;
 
 use halley_chaos::{Clients, load::LoadPlan};
+use halley_client::{Client, ClientConfig, ClientError, Publish};
+use halley_env::Env;
 use serde_json::json;
 use support::{
     http,
-    process::{Announced, Dev},
+    process::{Announced, Dev, Node},
 };
 
 /// Fewer events than a channel retains, so that nobody is ever told of a gap.
@@ -63,4 +65,23 @@ async fn what_was_published_here_is_read_there() {
         assert_eq!(poll["events"], json!([]), "{poll}");
     }
     assert_eq!(dev.stop().await.code(), Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_batch_that_is_sent_again_stores_nothing_behind_a_refused_event() {
+    let node = Node::replica(&["--quota-publishes-per-second=256"]).await;
+    let endpoints = [node.at.grpc.to_string()];
+    let client = Client::with_config(endpoints, ClientConfig::default(), Env::system());
+    let client = client.expect("an address");
+    let mut events = vec![Publish::json("/other", "0"); 512];
+    // It uses the quota up, so that the next one is sent twice.
+    client.publish_batch(events.clone()).await.expect("results");
+    events.splice(..3, ["1", "{", "3"].map(|data| Publish::json("/a", data)));
+    let results = client.publish_batch(events).await.expect("results");
+    let codes = results[..4].iter();
+    let codes = codes.map(|result| result.as_ref().map_or_else(ClientError::code, |_| "ok"));
+    assert_eq!(
+        Vec::from_iter(codes),
+        ["ok", "body_invalid", "aborted", "ok"]
+    );
 }
