@@ -35,6 +35,7 @@ mod endpoints;
 mod error;
 mod listener;
 mod message;
+mod moment;
 mod proto;
 mod publish_stream;
 mod retry;

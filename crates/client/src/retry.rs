@@ -9,14 +9,11 @@ use crate::{
     ClientConfig, ClientError,
     endpoints::{Broker, Cluster, Endpoints, Route, Stubs},
     error::Harm,
+    moment::Moment,
 };
 
 /// Time that the answer to an attempt may take longer than the attempt itself.
 const RETURN: Duration = Duration::from_millis(250);
-
-/// For how long a publish may be sent again after an attempt that may have stored it. The cluster remembers keys and numbers
-/// for ten minutes; whoever comes later would store it twice.
-pub(crate) const REMEMBERED: Duration = Duration::from_secs(9 * 60);
 
 /// What all calls of a client share.
 #[derive(Debug)]
@@ -73,9 +70,9 @@ pub(crate) struct Attempts<'a> {
     tried: Tried,
     /// An attempt has ended without an answer, or with the broker's word that it does not know: whatever comes now,
     /// the outcome may be that attempt's. When the first such attempt began.
-    unknown: Option<Duration>,
+    unknown: Option<Moment>,
     /// When the newest attempt began.
-    newest: Duration,
+    newest: Moment,
 }
 
 impl Shared {
@@ -127,7 +124,7 @@ impl Shared {
             harm,
             tried: Tried::default(),
             unknown: None,
-            newest: Duration::ZERO,
+            newest: Moment::now(self.env.clock.as_ref()),
         }
     }
 
@@ -238,8 +235,7 @@ impl Attempts<'_> {
         }
         let any_answers = self.shared.endpoints.any_answers();
         self.tried.note_failure(&error, any_answers);
-        let forgotten = |since| self.elapsed() >= since + REMEMBERED;
-        if !error.is_retryable() || self.unknown.is_some_and(forgotten) {
+        if !error.is_retryable() {
             return Err(self.last(error));
         }
         if self.elapsed() >= self.shared.patience(self.tried.reached, self.failures) {
@@ -255,12 +251,22 @@ impl Attempts<'_> {
                 .max(error.retry().unwrap_or_default())
         };
         self.failures += 1;
-        if pause >= self.left() {
+        if pause >= self.left() || self.is_forgotten_after(pause) {
             return Err(self.last(error));
         }
         self.shared.env.clock.sleep(pause).await;
-        self.newest = self.elapsed();
+        // The process may have been stopped meanwhile.
+        if self.is_forgotten_after(Duration::ZERO) {
+            return Err(self.last(error));
+        }
+        self.newest = Moment::now(self.shared.env.clock.as_ref());
         Ok(())
+    }
+
+    /// Whether the cluster may no longer know, after `pause`, what an attempt has done.
+    fn is_forgotten_after(&self, pause: Duration) -> bool {
+        let clock = self.shared.env.clock.as_ref();
+        (self.unknown).is_some_and(|sent| sent.remembered_for(clock) <= pause)
     }
 
     /// The last error, as far as it is the whole truth.
@@ -276,6 +282,7 @@ impl Attempts<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::moment::REMEMBERED;
 
     fn refused(code: &str) -> ClientError {
         ClientError::Refused {
@@ -291,19 +298,51 @@ mod tests {
         }
     }
 
-    /// What is told in the end, without any time for another attempt.
-    async fn told<const N: usize>(harm: Harm, errors: [ClientError; N]) -> String {
+    fn shared(deadline: Duration) -> Shared {
         let config = ClientConfig {
-            deadline: Duration::ZERO,
+            deadline,
             ..ClientConfig::default()
         };
         let endpoints = vec!["127.0.0.1:1".to_owned()];
-        let shared = Shared {
+        Shared {
             endpoints: Endpoints::new(endpoints, &config).expect("an address"),
             config,
             unreachable_for: None,
             env: Env::system(),
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nothing_is_sent_again_after_a_pause_in_which_the_cluster_forgets_it() {
+        let shared = shared(REMEMBERED * 10);
+        let quota = ClientError::Refused {
+            code: "rate_limited".to_owned(),
+            detail: String::new(),
+            retry: Some(REMEMBERED),
         };
+        let mut attempts = shared.attempts(Harm::Twice);
+        for error in [quota.clone(), refused("unknown_outcome")] {
+            assert_eq!(attempts.after(error).await, Ok(()));
+        }
+        let before = attempts.elapsed();
+        assert!(attempts.after(quota).await.is_err_and(|it| it.is_unknown()));
+        assert_eq!(attempts.elapsed(), before, "it does not wait in vain");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nothing_is_sent_again_by_a_process_that_was_stopped_for_as_long() {
+        for deadline in [ClientConfig::default().deadline, REMEMBERED * 10] {
+            let shared = shared(deadline);
+            let mut attempts = shared.attempts(Harm::Twice);
+            let pausing = attempts.after(refused("unknown_outcome"));
+            let (told, ()) = tokio::join!(biased; pausing, tokio::time::advance(REMEMBERED));
+            assert!(told.is_err_and(|it| it.is_unknown()), "{deadline:?}");
+        }
+    }
+
+    /// What is told in the end, without any time for another attempt.
+    async fn told<const N: usize>(harm: Harm, errors: [ClientError; N]) -> String {
+        let shared = shared(Duration::ZERO);
         let mut attempts = shared.attempts(harm);
         let mut last = None;
         for error in errors {

@@ -17,8 +17,9 @@ use crate::{
     ClientError, Published,
     error::Harm,
     message,
+    moment::{Moment, REMEMBERED},
     proto::v1,
-    retry::{REMEMBERED, Shared, Tried},
+    retry::{Shared, Tried},
 };
 
 /// How long the end of a stream with nothing unanswered may take; it costs nobody anything to miss it.
@@ -40,7 +41,7 @@ struct Unanswered {
     own_key: bool,
     since: Duration,
     /// When it was first sent over a link.
-    sent: Option<Duration>,
+    sent: Option<Moment>,
     receipt: oneshot::Sender<Result<Published, ClientError>>,
     /// Sent over the link there is, which has not answered it.
     on_link: bool,
@@ -71,7 +72,7 @@ impl Unanswered {
 impl Unanswered {
     /// When it is given up: at the deadline, and before the cluster forgets that it has stored it.
     fn late_at(&self, deadline: Duration) -> Duration {
-        let forgotten = self.sent.map(|sent| sent + REMEMBERED);
+        let forgotten = self.sent.map(|sent| sent.monotonic + REMEMBERED);
         let deadline = self.since + deadline;
         forgotten.map_or(deadline, |forgotten| forgotten.min(deadline))
     }
@@ -226,7 +227,7 @@ impl Sender {
             self.orders = None;
             return;
         };
-        let now = self.shared.env.clock.monotonic();
+        let now = Moment::now(self.shared.env.clock.as_ref());
         self.sequence += 1;
         let own_key = order.publish.has_key();
         let mut request = order.publish.into_request();
@@ -238,7 +239,7 @@ impl Sender {
         self.unanswered.push_back(Unanswered {
             request,
             own_key,
-            since: now,
+            since: now.monotonic,
             sent: on_link.then_some(now),
             receipt: order.receipt,
             on_link,
@@ -264,8 +265,9 @@ impl Sender {
         match opened {
             Ok(mut link) => {
                 self.tried.note_success();
-                self.obstacle = None;
-                let now = clock.monotonic();
+                let why = self.obstacle.take().unwrap_or_else(not_in_time);
+                self.give_up_forgotten(&why);
+                let now = Moment::now(clock.as_ref());
                 for unanswered in &mut self.unanswered {
                     unanswered.on_link = true;
                     unanswered.sent.get_or_insert(now);
@@ -375,6 +377,17 @@ impl Sender {
             .unanswered
             .front()
             .is_some_and(|first| now >= first.late_at(deadline))
+        {
+            self.refuse_first(why.clone());
+        }
+    }
+
+    /// Answers what must not be sent again. No alarm tells of the time for which a machine has slept.
+    fn give_up_forgotten(&mut self, why: &ClientError) {
+        while let Some(sent) = self.unanswered.front().and_then(|first| first.sent)
+            && sent
+                .remembered_for(self.shared.env.clock.as_ref())
+                .is_zero()
         {
             self.refuse_first(why.clone());
         }

@@ -1,36 +1,51 @@
 //! A clock that goes on when a test says so.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use halley_env::{BoxFuture, Clock};
 use tokio::sync::watch;
 
 /// Clones are one clock.
 #[derive(Clone, Debug)]
-pub(super) struct Held(Arc<watch::Sender<Duration>>);
+pub(super) struct Held {
+    now: Arc<watch::Sender<Duration>>,
+    slept: Arc<Mutex<Duration>>,
+}
 
 impl Held {
     pub(super) fn new() -> Self {
-        Self(Arc::new(watch::Sender::new(Duration::ZERO)))
+        Self {
+            now: Arc::new(watch::Sender::new(Duration::ZERO)),
+            slept: Arc::default(),
+        }
     }
 
     pub(super) fn advance(&self, by: Duration) {
-        self.0.send_modify(|now| *now += by);
+        self.now.send_modify(|now| *now += by);
+    }
+
+    /// Only the time of day goes on, as while a machine sleeps.
+    pub(super) fn suspend(&self, time: Duration) {
+        *self.slept.lock().expect("no panic") += time;
     }
 }
 
 impl Clock for Held {
     fn monotonic(&self) -> Duration {
-        *self.0.borrow()
+        *self.now.borrow()
     }
 
     fn wall_ms(&self) -> u64 {
-        u64::try_from(self.monotonic().as_millis()).unwrap_or(u64::MAX)
+        let wall = self.monotonic() + *self.slept.lock().expect("no panic");
+        u64::try_from(wall.as_millis()).unwrap_or(u64::MAX)
     }
 
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
         let until = self.monotonic() + duration;
-        let mut now = self.0.subscribe();
+        let mut now = self.now.subscribe();
         Box::pin(async move {
             now.wait_for(|now| *now >= until)
                 .await

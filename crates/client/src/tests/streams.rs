@@ -277,3 +277,22 @@ async fn an_idle_link_is_given_up_and_the_next_publish_opens_another() {
     assert_eq!(code(send(&stream, "1").await).await, "ok");
     assert_eq!(broker.log(), ["0", "1"]);
 }
+
+#[tokio::test]
+async fn nothing_is_sent_again_from_a_machine_that_has_slept_for_as_long() {
+    for (minutes, told, sent) in [(5, "ok", 4), (10, "unknown_outcome", 2)] {
+        let (broker, address) = Broker::start(&[Lost, Lost]).await;
+        let clock = HeldClock::new();
+        let client = client_at(&clock, &[address]);
+        let stream = client.publish_stream();
+        let receipt = send(&stream, "0").await;
+        let call = tokio::spawn(async move { client.publish(Publish::json("/a", "1")).await });
+        until("both to be stored", || broker.log().len() == 2).await;
+        clock.suspend(Duration::from_secs(60 * minutes));
+        assert_eq!(in_time(&clock, code(receipt)).await, told);
+        let called = in_time(&clock, call).await.expect("no panic");
+        assert_eq!(called.as_ref().map_or_else(|it| it.code(), |_| "ok"), told);
+        assert_eq!(broker.keys_seen().len(), sent);
+        assert_eq!(code(send(&stream, "2").await).await, "ok");
+    }
+}
