@@ -144,7 +144,14 @@ impl Client {
     /// A stream for many publishes in order; see [`PublishStream`].
     #[must_use]
     pub fn publish_stream(&self) -> PublishStream {
-        PublishStream::start(Arc::clone(&self.shared))
+        PublishStream::start(Arc::clone(&self.shared), Harm::None)
+    }
+
+    /// The same for work that may be taken up again when its keys are forgotten, as that of reading a file. An event that may be
+    /// stored is of unknown outcome, where [`Client::publish_stream`] tells the last refusal of one with a key.
+    #[must_use]
+    pub fn import_stream(&self) -> PublishStream {
+        PublishStream::start(Arc::clone(&self.shared), Harm::Twice)
     }
 
     /// Reads `channels` and patterns from `since` on; connects when first asked for something.

@@ -9,7 +9,7 @@ use std::{
 use halley_env::Task;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::{ClientError, Publish, Published, retry::Shared};
+use crate::{ClientError, Publish, Published, error::Harm, retry::Shared};
 
 mod link;
 mod sender;
@@ -41,12 +41,12 @@ pub struct PublishStream {
 }
 
 impl PublishStream {
-    pub(crate) fn start(shared: Arc<Shared>) -> Self {
+    pub(crate) fn start(shared: Arc<Shared>, harm_with_key: Harm) -> Self {
         let (orders, waiting) = mpsc::channel(WAITING_MAX);
         let spawn = Arc::clone(&shared.env.spawn);
         let task = spawn.spawn(
             "publish stream",
-            Box::pin(sender::Sender::new(shared, waiting).run()),
+            Box::pin(sender::Sender::new(shared, harm_with_key, waiting).run()),
         );
         Self { orders, task }
     }

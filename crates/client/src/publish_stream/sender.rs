@@ -39,6 +39,7 @@ const IDLE: Duration = Duration::from_secs(3600);
 struct Unanswered {
     request: v1::PublishRequest,
     own_key: bool,
+    harm: Harm,
     since: Duration,
     /// When it was first sent over a link.
     sent: Option<Moment>,
@@ -55,7 +56,7 @@ impl Unanswered {
     /// `error` as its answer, as far as it is the whole truth.
     fn last(&self, error: ClientError) -> ClientError {
         if self.on_link || self.may_be_stored {
-            error.after_unknown(Harm::of_publish(self.own_key))
+            error.after_unknown(self.harm)
         } else {
             error
         }
@@ -81,6 +82,8 @@ impl Unanswered {
 /// The stream's state.
 pub(super) struct Sender {
     shared: Arc<Shared>,
+    /// What comes of the owner's publishing an event with a key again.
+    harm_with_key: Harm,
     /// `None` once the owner has handed over all.
     orders: Option<mpsc::Receiver<Order>>,
     producer: String,
@@ -108,10 +111,15 @@ enum Woken {
 }
 
 impl Sender {
-    pub(super) fn new(shared: Arc<Shared>, orders: mpsc::Receiver<Order>) -> Self {
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        harm_with_key: Harm,
+        orders: mpsc::Receiver<Order>,
+    ) -> Self {
         let producer = shared.random_hex(2);
         Self {
             shared,
+            harm_with_key,
             orders: Some(orders),
             producer,
             sequence: 0,
@@ -239,6 +247,11 @@ impl Sender {
         self.unanswered.push_back(Unanswered {
             request,
             own_key,
+            harm: if own_key {
+                self.harm_with_key
+            } else {
+                Harm::Twice
+            },
             since: now.monotonic,
             sent: on_link.then_some(now),
             receipt: order.receipt,

@@ -296,3 +296,17 @@ async fn nothing_is_sent_again_from_a_machine_that_has_slept_for_as_long() {
         assert_eq!(code(send(&stream, "2").await).await, "ok");
     }
 }
+
+#[tokio::test]
+async fn an_import_does_not_deny_what_may_be_stored_under_a_key() {
+    let ended = Ended("unauthenticated");
+    let (_broker, address) = Broker::start(&[Lost, ended, Lost, ended]).await;
+    let client = client(&[address]);
+    for (stream, told) in [
+        (client.import_stream(), "unknown_outcome"),
+        (client.publish_stream(), "unauthenticated"),
+    ] {
+        let sent = stream.send(Publish::json("/a", "0").with_key("k")).await;
+        assert_eq!(code(sent.expect("handed over")).await, told);
+    }
+}

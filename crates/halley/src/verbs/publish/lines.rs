@@ -40,7 +40,7 @@ pub(super) async fn run(
     let mut signals = Signals::listen()
         .map_err(|error| Failure::Internal(format!("signals cannot be received: {error}")))?;
     let mut items = source.read();
-    let mut way = Way::new(nodes.client.publish_stream(), source, form);
+    let mut way = Way::new(nodes.client.import_stream(), source, form);
     let mut printer = Printer::new(ON_THEIR_WAY_MAX);
     let mut input = Some(&mut items);
     let mut ended = Ended::default();
@@ -227,7 +227,7 @@ impl<'a> Way<'a> {
         }
         match why {
             why if self.refused.is_none() => self.refused = Some(Refused { place, why }),
-            ClientError::NoAnswer { .. } => self.unknown_later.push(number),
+            why if why.code() == Code::UnknownOutcome.as_str() => self.unknown_later.push(number),
             _ => self.refused_later.push(number),
         }
     }
@@ -442,6 +442,13 @@ mod tests {
         way.abandon().await;
         assert!(way.stream.is_none() && way.unanswered.is_empty());
         assert_eq!(way.later(), "; after it, published or not: 2, 3");
+        let of_node = ClientError::Refused {
+            code: "unknown_outcome".to_owned(),
+            detail: String::new(),
+            retry: None,
+        };
+        way.refuse(4, String::new(), of_node);
+        assert_eq!(way.later(), "; after it, published or not: 2 to 4");
     }
 
     #[tokio::test]
