@@ -134,6 +134,8 @@ export interface HalleyError {
   code: string;
   detail?: string;
   status?: number;
+  /** Of a publish that is refused with another code than `unknown_outcome`: an earlier attempt may have stored it. */
+  maybeStored?: boolean;
 }
 
 export interface Place {

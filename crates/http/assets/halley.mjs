@@ -1,4 +1,4 @@
-// Halley in a browser: subscriptions that outlive connections, nodes and sleep. ES2019.
+// Halley in a browser. ES2019.
 // Invariant: a message and its cursor are taken together, so whoever stops goes on exactly there.
 
 // Whatever a page does to them later.
@@ -89,7 +89,7 @@ function lineReader(onLine) {
   };
 }
 
-/** Parses, with the text of each event's data as `raw`: JavaScript rounds large numbers. */
+/** With the text of each event's data as `raw`: JavaScript rounds large numbers. */
 function exact(text) {
   const message = parse(text);
   const events = [...message.events || [message]];
@@ -136,7 +136,7 @@ function refusal({ status, text, after }) {
   return { retry: retry || 0, error, long: status === 414 || status === 431 };
 }
 
-/** Milliseconds from a token's issue to its end: a browser's own clock may be wrong. */
+/** In ms, from its issue: a browser's clock may be wrong. */
 function lifetime(token) {
   try {
     const { iat, exp } = parse(atob(token.split(".")[1].replace(/-/g, "+").replace(/_/g, "/")));
@@ -438,7 +438,7 @@ class Wire {
     return this.ask && this.token ? { Authorization: `Bearer ${this.token}` } : {};
   }
 
-  /** Asks the page's function in time, and waits for it only where no good token is left. Returns false if it fails then. */
+  /** Asks in time, and waits only where no good token is left. False if that fails. */
   async hasToken(refused) {
     const now = clock();
     const lacks = this.ask && (this.token === refused || now > this.ends);
@@ -470,9 +470,9 @@ class Wire {
     return given;
   }
 
-  /** A whole answer and the token shown for it; `lacks` if there was none to show. */
-  async request(url, refused, body) {
-    if (!await this.hasToken(refused)) return { status: 0, lacks: true };
+  /** An answer and its token; `lacks` if there was none in time. */
+  async request(url, refused, body, { latest } = {}) {
+    if (!await this.hasToken(refused) || Date.now() > latest) return { status: 0, lacks: true };
     const { token } = this;
     let timer;
     const answer = await new Promise((resolve) => {
@@ -824,7 +824,8 @@ class Publisher {
       let room = 250000;
       const isDue = ({ text, until }) => (room -= text.length) > 0 && until <= now + times.publish;
       const batch = queue.slice(0, most).filter((event, index) => isDue(event) || !index);
-      const answer = await wire.request(wire.url(nodes[at], "publish"), refused, `[${batch.map(({ text }) => text)}]`);
+      const answer = await wire.request(wire.url(nodes[at], "publish"), refused, `[${batch.map(({ text }) => text)}]`,
+        batch.find(({ maybeStored }) => maybeStored));
       const { status } = answer;
       const { error = status === 413 ? { code: "payload_too_large", status } : undefined, retry } = refusal(answer);
       let soon;
@@ -846,24 +847,26 @@ class Publisher {
         if (this.at === at) this.at = (at + 1) % nodes.length;
         const delay = Math.max(failures++ && backoff(failures - 1, times), failures < nodes.length ? 0 : retry);
         await pause(delay, this);
-        queue.splice(0, again.length, ...settle(again, {}, undefined, () => true));
+        queue.splice(0, again.length, ...settle(again, { lacks: true }, undefined, () => true));
       } else failures = 0;
     }
   }
 }
 
 /** Returns what to send again. */
-function settle(batch, { status, text }, error = { code: "unknown_outcome", status }, passes) {
+function settle(batch, { status, text, lacks }, error = { code: "unknown_outcome", status }, passes) {
   let results = [];
   try { results = parse(text) || []; } catch { /* outcome unknown */ }
-  return batch.filter(({ resolve, reject, until, latest }, index) => {
+  return batch.filter((event, index) => {
+    const { resolve, reject, until, latest, maybeStored } = event;
     const result = (status === 200 && results[index]) || { error };
     if (!result.error) return resolve(result);
     const { code } = result.error;
+    if (!lacks && /unknown_outcome|internal/.test(code)) event.maybeStored = true;
     // `clock` may stand still while a computer sleeps, and nodes forget keys.
     const passing = passes(code);
     if (passing && clock() < until && Date.now() < latest) return true;
-    return reject(failure(passing ? { ...result.error, code: "unknown_outcome" } : result.error)); // an earlier attempt may have stored it
+    return reject(failure(passing ? { ...result.error, code: "unknown_outcome" } : { ...result.error, maybeStored }));
   });
 }
 
@@ -1163,7 +1166,7 @@ class Halley extends EventTarget {
   }
 }
 
-Halley.version = "1.1.4";
+Halley.version = "1.1.5";
 
 // module
 try { Halley.script = import.meta.url; } catch { /* without the try bundlers warn */ }

@@ -59,6 +59,12 @@ static FIFTH: Release = Release {
     classic_only: CLASSIC_ONLY,
     files: LazyLock::new(|| FIFTH.files()),
 };
+static SIXTH: Release = Release {
+    module: include_str!("../assets/1.1.4/halley.mjs"),
+    types: include_str!("../assets/1.1.4/halley.d.ts"),
+    classic_only: CLASSIC_ONLY,
+    files: LazyLock::new(|| SIXTH.files()),
+};
 static CURRENT: Release = Release {
     module: include_str!("../assets/halley.mjs"),
     types: include_str!("../assets/halley.d.ts"),
@@ -134,11 +140,15 @@ pub(crate) fn scripts() -> impl Iterator<Item = (&'static str, Script)> {
         ("/halley/1.1.3/halley.mjs", &FIFTH, Module, Forever),
         ("/halley/1.1.3/halley.d.ts", &FIFTH, Types, Forever),
         ("/halley/1.1.3/halley.d.mts", &FIFTH, ModuleTypes, Forever),
-        // When the client changes, its number does, and this release stays in `assets/1.1.4`.
-        ("/halley/1.1.4/halley.js", &CURRENT, Classic, Forever),
-        ("/halley/1.1.4/halley.mjs", &CURRENT, Module, Forever),
-        ("/halley/1.1.4/halley.d.ts", &CURRENT, Types, Forever),
-        ("/halley/1.1.4/halley.d.mts", &CURRENT, ModuleTypes, Forever),
+        ("/halley/1.1.4/halley.js", &SIXTH, Classic, Forever),
+        ("/halley/1.1.4/halley.mjs", &SIXTH, Module, Forever),
+        ("/halley/1.1.4/halley.d.ts", &SIXTH, Types, Forever),
+        ("/halley/1.1.4/halley.d.mts", &SIXTH, ModuleTypes, Forever),
+        // When the client changes, its number does, and this release stays in `assets/1.1.5`.
+        ("/halley/1.1.5/halley.js", &CURRENT, Classic, Forever),
+        ("/halley/1.1.5/halley.mjs", &CURRENT, Module, Forever),
+        ("/halley/1.1.5/halley.d.ts", &CURRENT, Types, Forever),
+        ("/halley/1.1.5/halley.d.mts", &CURRENT, ModuleTypes, Forever),
     ]
     .into_iter()
     .map(|(path, release, form, lasting)| {
@@ -325,7 +335,11 @@ mod tests {
             tags("/halley/1.1.4"),
             ["\"cb9792a927e6a3af\"", "\"41e53b1a951b5ed1\""]
         );
-        assert!(CURRENT.module.contains("\nHalley.version = \"1.1.4\";\n"));
+        assert_eq!(
+            tags("/halley/1.1.5"),
+            ["\"98e0b4f15b90b499\"", "\"07ff6b96f37f3d8b\""]
+        );
+        assert!(CURRENT.module.contains("\nHalley.version = \"1.1.5\";\n"));
     }
 
     #[test]
@@ -341,7 +355,7 @@ mod tests {
 
     #[tokio::test]
     async fn it_goes_out_compressed_to_whoever_can_read_that() {
-        let script = at("/halley/1.1.4/halley.js");
+        let script = at("/halley/1.1.5/halley.js");
         let body = async |accepted| {
             let answer = script.answer(&asking(ACCEPT_ENCODING, accepted));
             assert_eq!(answer.headers()[VARY], "accept-encoding");

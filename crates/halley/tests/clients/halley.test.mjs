@@ -307,6 +307,45 @@ test("the outcome of a publish that is given up is unknown, whatever was said la
   server.close();
 });
 
+test("a refusal says whether an earlier attempt may have stored the event", async (t) => {
+  const codes = [];
+  const server = await node((request, response) => {
+    const code = codes.shift();
+    return code ? response.end(JSON.stringify([{ error: { code } }])) : request.socket.destroy();
+  });
+  t.after(() => server.close());
+  const client = new Halley({ nodes: server.url, retry: QUICK });
+  for (const [earlier, maybeStored] of [
+    [[], undefined], [["no_leader"], undefined], [[null], true], [["internal"], true], [["unknown_outcome", "no_leader"], true],
+  ]) {
+    codes.push(...earlier, "forbidden");
+    await assert.rejects(client.publish("/a", 1), { code: "forbidden", maybeStored }, `${earlier}`);
+  }
+});
+
+test("what may be stored is not sent again after the computer has slept while a token was fetched", async (t) => {
+  const got = [];
+  const server = await node((request, response, body) => {
+    got.push(...body.map(({ data }) => data));
+    if (got.length === 1) return request.socket.destroy();
+    return got.length === 2 ? refuse(response, 401, "unauthenticated") : response.end('[{"offset":2}]');
+  });
+  const { now } = Date;
+  t.after(() => {
+    Date.now = now;
+    server.close();
+  });
+  const token = () => {
+    if (got.length) Date.now = () => now() + 11 * 60_000;
+    return `t${got.length}`;
+  };
+  const client = new Halley({ nodes: server.url, retry: QUICK, token });
+  await assert.rejects(client.publish("/a", 1), { code: "unknown_outcome" });
+  await client.publish("/a", 2);
+  assert.deepEqual(got, [1, 1, 2]);
+  client.close();
+});
+
 test("a cursor that is foreign is told as a gap, and reading starts with what there is", async () => {
   const asked = [];
   const server = await node((request, response) => {
@@ -1784,7 +1823,7 @@ test("nodes serve the scripts that the documentation names", real, async () => {
   const source = readFileSync(SOURCE, "utf8");
   assert.equal(await served("halley/1/halley.mjs"), source);
   assert.equal(await served("halley/1/halley.js"), classic(source));
-  for (const name of ["", "halley/1.1.0/", "halley/1.1.1/", "halley/1.1.2/", "halley/1.1.3/", "halley/1.1.4/"].flatMap((folder) => [`${folder}halley.js`, `${folder}halley.mjs`])) {
+  for (const name of ["", "halley/1.1.0/", "halley/1.1.1/", "halley/1.1.2/", "halley/1.1.3/", "halley/1.1.4/", "halley/1.1.5/"].flatMap((folder) => [`${folder}halley.js`, `${folder}halley.mjs`])) {
     const text = await served(name);
     const integrity = `sha384-${createHash("sha384").update(text).digest("base64")}`;
     assert.ok(page.includes(`| \`/${name}\` | \`${integrity}\` |`), `${name} is ${integrity}`);
