@@ -32,7 +32,7 @@ pub(crate) struct Counting {
     /// It was given a packet.
     pub(super) given: Notify,
     /// Packets wait while somebody holds it for writing.
-    pub(super) gate: RwLock<()>,
+    pub(crate) gate: RwLock<()>,
     /// Of the next packets. Those after them are answered.
     fates: Mutex<VecDeque<Fate>>,
 }
@@ -49,7 +49,7 @@ impl Counting {
     }
 
     pub(crate) fn plan(&self, fates: &[Fate]) {
-        self.fates.lock().expect("no panic").extend(fates);
+        *self.fates.lock().expect("no panic") = fates.iter().copied().collect();
     }
 
     pub(super) fn packets(&self) -> Vec<usize> {

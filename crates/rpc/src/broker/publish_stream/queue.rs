@@ -58,8 +58,10 @@ struct Packet {
     cost: u64,
     /// When the first of them has to be answered.
     ends: Option<Duration>,
-    /// A quota has held it back. That costs neither it nor those behind it their time.
-    has_waited: bool,
+    /// Where a quota has held it back: until when it and those behind it have time.
+    prolongs_until: Option<Duration>,
+    /// One of them may be stored, and so gets no more time.
+    may_be_stored: bool,
 }
 
 impl Packet {
@@ -225,7 +227,7 @@ impl Queue {
             }
             entry.state = State::Back(order, outcome);
         }
-        if let Some(ends) = packet.ends.filter(|_| packet.has_waited) {
+        if let Some(ends) = packet.prolongs_until {
             self.prolong_from(first, ends);
         }
     }
@@ -378,6 +380,7 @@ impl Queue {
                 packet.cost += cost;
             }
             packet.orders.push((place, order));
+            packet.may_be_stored |= self.entry(place).may_be_stored;
             packet.admissions.push(admission.of_sending(self.sending));
             packet.ends = packet.ends.into_iter().chain(ends).min();
             let is_full = alone || packet.orders.len() == limits::STREAM_PACKET_MAX;
@@ -419,6 +422,9 @@ impl Queue {
                 self.away += 1;
                 return Some((place, order, ends));
             }
+            // The one that it missed may have been stored since.
+            let refused =
+                refused.filter(|it| !matches!(refused_for_now(it), Some(ForNow::OutOfSequence)));
             let error = refused.unwrap_or_else(|| self.no_room().into());
             self.entry(place).state = State::Back(order, Err(error));
         }
@@ -439,14 +445,18 @@ impl Queue {
         self.on_their_way.push(Box::pin(async move {
             let publications = packet.orders.iter().map(|(_, order)| &order.publication);
             let mut admitted: Vec<_> = packet.admissions.drain(..).zip(publications).collect();
-            packet.has_waited = broker.publisher.wait_for_turns(&mut admitted).await;
-            if packet.has_waited {
-                packet.ends = None;
-            }
+            let has_waited = broker.publisher.wait_for_turns(&mut admitted).await;
             let now = broker.env.clock.monotonic();
+            packet.prolongs_until = has_waited.then(|| now + broker.config.deadline);
+            if !packet.may_be_stored {
+                packet.ends = packet.ends.max(packet.prolongs_until);
+            }
             let ends = packet.ends.get_or_insert(now + broker.config.deadline);
             let left = ends.saturating_sub(now);
-            let outcomes = broker.publisher.publish_admitted(admitted, left).await;
+            let outcomes = match left.is_zero() && packet.may_be_stored {
+                true => vec![Err(UNKNOWN); admitted.len()],
+                false => broker.publisher.publish_admitted(admitted, left).await,
+            };
             (packet, outcomes)
         }));
     }

@@ -53,6 +53,10 @@ struct Node {
     broker: Arc<Broker>,
 }
 
+fn client() -> ClientAddress {
+    IpAddr::from([127, 0, 0, 1]).into()
+}
+
 fn shards() -> ShardCount {
     ShardCount::new(2).expect("a shard count")
 }
@@ -86,6 +90,7 @@ impl Node {
         let log = Counting::new(MemoryLog::start(config, env.clone()));
         let quotas = QuotaConfig {
             channels_per_minute: 1,
+            publishes_per_second: 1,
             ..QuotaConfig::default()
         };
         let quotas = Quotas::new(quotas, Arc::clone(&env.clock));
@@ -111,8 +116,7 @@ impl Node {
 
     /// That of a stream with a publish to each of `channels`.
     fn queue(&self, producer: u8, channels: &[u16]) -> Queue {
-        let client = IpAddr::from([127, 0, 0, 1]).into();
-        let mut queue = Queue::new(Arc::clone(&self.broker), client);
+        let mut queue = Queue::new(Arc::clone(&self.broker), client());
         let mut newest = BTreeMap::new();
         for (sequence, channel) in (1..).zip(channels) {
             let shard = ShardId::new(channel % 2);
@@ -184,9 +188,52 @@ async fn waits_behind_one_that_finds_no_room_give_it_no_time() {
     assert!(began.elapsed() < most, "{:?}", began.elapsed());
 }
 
-/// Each is stored once and in order, up to the first whose answer was lost.
+#[tokio::test(start_paused = true)]
+async fn one_that_may_be_stored_gains_no_time_by_a_wait_of_its_own() {
+    let node = Node::new(0, &[Fate::Answered, Fate::AnswerLost]).await;
+    let mut queue = node.queue(2, &[0, 0]);
+    let _busy = tokio::time::timeout(Duration::from_millis(1), queue.go_on()).await;
+    // Another stream takes what was paid for it, and the quota of a quarter of an hour.
+    let admit = |sequence| {
+        let stream = Stream {
+            producer: ProducerId([2; 16]),
+            sequence,
+            previous: None,
+        };
+        node.broker
+            .publisher
+            .admit_numbered(client(), stream, &publication(0))
+    };
+    let _paid: Vec<_> = (2..1_500).map(admit).collect();
+    assert_eq!(answers(queue).await, [Ok(2), Err("unknown_outcome")]);
+    assert_eq!(node.publish_without_quota(0).await, 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_that_is_late_behind_a_slow_one_is_told_of_overload() {
+    let node = Node::new(0, &[Fate::NoRoom]).await;
+    let mut queue = node.queue(2, &[0, 0]);
+    let _busy = tokio::time::timeout(Duration::from_millis(1), queue.go_on()).await;
+    let closed = node.log.gate.write().await;
+    let _slow = tokio::time::timeout(node.broker.config.deadline, queue.next()).await;
+    drop(closed);
+    assert_eq!(answers(queue).await, [Ok(2), Err("overloaded")]);
+}
+
+/// None is stored twice, and all are stored in order up to the first whose answer was lost.
 async fn assert_stored(minutes: u16, fates: &[Fate], channels: &[u16]) {
-    let answers = Node::new(minutes, fates).await.stream(channels).await;
+    let node = Node::new(minutes, fates).await;
+    let answers = node.stream(channels).await;
+    node.log.plan(&[]);
+    for channel in BTreeSet::from_iter(channels) {
+        let own = channels
+            .iter()
+            .zip(&answers)
+            .filter(|(it, _)| *it == channel);
+        let most = own.filter(|(_, it)| matches!(it, Ok(_) | Err("unknown_outcome")));
+        let stored = node.publish_without_quota(*channel).await - 1 - u64::from(*channel < 2);
+        assert!(stored <= most.count() as u64, "{channel}: {answers:?}");
+    }
     let mut offsets = BTreeMap::from([(0, 1), (1, 1)]);
     for (channel, answer) in channels.iter().zip(&answers) {
         if *answer == Err("unknown_outcome") && fates.contains(&Fate::AnswerLost) {
