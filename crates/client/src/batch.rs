@@ -34,12 +34,14 @@ impl Item {
     }
 
     /// The answer, or `otherwise`, as far as it is the whole truth.
-    fn last(self, otherwise: &ClientError) -> Result<Published, ClientError> {
+    fn last(self, otherwise: &ClientError, is_forgotten: bool) -> Result<Published, ClientError> {
         let answer = self.answer.unwrap_or_else(|| Err(otherwise.clone()));
         if !self.unknown {
             return answer;
         }
-        answer.map_err(|error| error.after_unknown(Harm::of_publish(self.own_key)))
+        answer.map_err(|error| {
+            error.after_unknown(Harm::of_publish(self.own_key).given(is_forgotten))
+        })
     }
 }
 
@@ -56,7 +58,7 @@ pub(crate) async fn publish(
             .filter(|index| is_open(&items, *index))
             .collect();
         if open.is_empty() {
-            return Ok(all(items, &none()));
+            return Ok(all(items, &none(), &attempts));
         }
         let (route, _) = shared.endpoints.current();
         let why = match send(&attempts, &items, &open).await {
@@ -68,7 +70,7 @@ pub(crate) async fn publish(
                     attempts.note_unknown();
                 }
                 let Some(why) = most_urgent(&items) else {
-                    return Ok(all(items, &none()));
+                    return Ok(all(items, &none(), &attempts));
                 };
                 if why.is_of_this_endpoint() {
                     shared.move_on(route);
@@ -87,13 +89,20 @@ pub(crate) async fn publish(
             if unanswered {
                 return Err(error);
             }
-            return Ok(all(items, &error));
+            return Ok(all(items, &error, &attempts));
         }
     }
 }
 
-fn all(items: Vec<Item>, otherwise: &ClientError) -> Vec<Result<Published, ClientError>> {
-    items.into_iter().map(|item| item.last(otherwise)).collect()
+fn all(
+    items: Vec<Item>,
+    otherwise: &ClientError,
+    attempts: &Attempts<'_>,
+) -> Vec<Result<Published, ClientError>> {
+    items
+        .into_iter()
+        .map(|item| item.last(otherwise, attempts.is_forgotten))
+        .collect()
 }
 
 fn none() -> ClientError {

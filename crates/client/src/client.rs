@@ -144,7 +144,7 @@ impl Client {
     /// A stream for many publishes in order; see [`PublishStream`].
     #[must_use]
     pub fn publish_stream(&self) -> PublishStream {
-        PublishStream::start(Arc::clone(&self.shared), Harm::None)
+        PublishStream::start(Arc::clone(&self.shared), Harm::OnceForgotten)
     }
 
     /// The same for work that may be taken up again when its keys are forgotten, as that of reading a file. An event that may be

@@ -177,16 +177,30 @@ impl ClientError {
 /// What comes of a caller's asking again for what may have been done already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Harm {
-    /// Nothing: it only reads, or has a key of the caller's.
+    /// Nothing: it only reads, or may be done any number of times.
     None,
+    /// Nothing while the cluster remembers the caller's key.
+    OnceForgotten,
     /// It may be done twice.
     Twice,
 }
 
 impl Harm {
+    /// What it comes to, where a key `is_forgotten` or not.
+    pub(crate) fn given(self, is_forgotten: bool) -> Self {
+        match self {
+            Self::OnceForgotten if is_forgotten => Self::Twice,
+            other => other,
+        }
+    }
+
     /// That of a publish.
     pub(crate) fn of_publish(own_key: bool) -> Self {
-        if own_key { Self::None } else { Self::Twice }
+        if own_key {
+            Self::OnceForgotten
+        } else {
+            Self::Twice
+        }
     }
 }
 

@@ -73,6 +73,8 @@ pub(crate) struct Attempts<'a> {
     unknown: Option<Moment>,
     /// When the newest attempt began.
     newest: Moment,
+    /// Before the next attempt the cluster would forget what one may have done.
+    pub(crate) is_forgotten: bool,
 }
 
 impl Shared {
@@ -124,6 +126,7 @@ impl Shared {
             harm,
             tried: Tried::default(),
             unknown: None,
+            is_forgotten: false,
             newest: Moment::now(self.env.clock.as_ref()),
         }
     }
@@ -235,6 +238,7 @@ impl Attempts<'_> {
         }
         let any_answers = self.shared.endpoints.any_answers();
         self.tried.note_failure(&error, any_answers);
+        self.is_forgotten = self.is_forgotten_after(Duration::ZERO);
         if !error.is_retryable() {
             return Err(self.last(error));
         }
@@ -251,12 +255,14 @@ impl Attempts<'_> {
                 .max(error.retry().unwrap_or_default())
         };
         self.failures += 1;
-        if pause >= self.left() || self.is_forgotten_after(pause) {
+        self.is_forgotten = self.is_forgotten_after(pause);
+        if pause >= self.left() || self.is_forgotten {
             return Err(self.last(error));
         }
         self.shared.env.clock.sleep(pause).await;
         // The process may have been stopped meanwhile.
-        if self.is_forgotten_after(Duration::ZERO) {
+        self.is_forgotten = self.is_forgotten_after(Duration::ZERO);
+        if self.is_forgotten {
             return Err(self.last(error));
         }
         self.newest = Moment::now(self.shared.env.clock.as_ref());
@@ -272,7 +278,7 @@ impl Attempts<'_> {
     /// The last error, as far as it is the whole truth.
     fn last(&self, error: ClientError) -> ClientError {
         if self.unknown.is_some() {
-            error.after_unknown(self.harm)
+            error.after_unknown(self.harm.given(self.is_forgotten))
         } else {
             self.tried.cause(error)
         }
@@ -320,7 +326,7 @@ mod tests {
             detail: String::new(),
             retry: Some(REMEMBERED),
         };
-        let mut attempts = shared.attempts(Harm::Twice);
+        let mut attempts = shared.attempts(Harm::OnceForgotten);
         for error in [quota.clone(), refused("unknown_outcome")] {
             assert_eq!(attempts.after(error).await, Ok(()));
         }

@@ -8,7 +8,7 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use halley_env::BoxFuture;
+use halley_env::{BoxFuture, Clock};
 use halley_wire::Code;
 use tokio::sync::{mpsc, oneshot};
 
@@ -54,12 +54,17 @@ struct Unanswered {
 
 impl Unanswered {
     /// `error` as its answer, as far as it is the whole truth.
-    fn last(&self, error: ClientError) -> ClientError {
+    fn last(&self, error: ClientError, clock: &dyn Clock) -> ClientError {
         if self.on_link || self.may_be_stored {
-            error.after_unknown(self.harm)
+            error.after_unknown(self.harm.given(self.is_forgotten(clock)))
         } else {
             error
         }
+    }
+
+    fn is_forgotten(&self, clock: &dyn Clock) -> bool {
+        self.sent
+            .is_some_and(|sent| sent.remembered_for(clock).is_zero())
     }
 
     /// Whether it has been said for long enough, this time included, that there is no room for it.
@@ -279,7 +284,10 @@ impl Sender {
             Ok(mut link) => {
                 self.tried.note_success();
                 let why = self.obstacle.take().unwrap_or_else(not_in_time);
-                self.give_up_forgotten(&why);
+                if self.give_up_forgotten(&why) {
+                    // The owner may want nothing sent behind them.
+                    return;
+                }
                 let now = Moment::now(clock.as_ref());
                 for unanswered in &mut self.unanswered {
                     unanswered.on_link = true;
@@ -327,7 +335,7 @@ impl Sender {
         self.failures = 0;
         // This link has not stored what it refuses; one before may have.
         first.on_link = false;
-        let outcome = outcome.map_err(|error| first.last(error));
+        let outcome = outcome.map_err(|error| first.last(error, self.shared.env.clock.as_ref()));
         self.answer_first(outcome);
     }
 
@@ -395,23 +403,25 @@ impl Sender {
         }
     }
 
-    /// Answers what must not be sent again. No alarm tells of the time for which a machine has slept.
-    fn give_up_forgotten(&mut self, why: &ClientError) {
-        while let Some(sent) = self.unanswered.front().and_then(|first| first.sent)
-            && sent
-                .remembered_for(self.shared.env.clock.as_ref())
-                .is_zero()
-        {
-            self.refuse_first(why.clone());
-        }
+    /// Answers all up to the last one that must not be sent again; whether there was one. No alarm tells of the time for which a
+    /// machine has slept.
+    fn give_up_forgotten(&mut self, why: &ClientError) -> bool {
+        let clock = self.shared.env.clock.as_ref();
+        let is_unsafe = |it: &Unanswered| it.may_be_stored && it.is_forgotten(clock);
+        let Some(last) = self.unanswered.iter().rposition(is_unsafe) else {
+            return false;
+        };
+        (0..=last).for_each(|_| self.refuse_first(why.clone()));
+        true
     }
 
     fn refuse_first(&mut self, error: ClientError) {
         if let Some(first) = self.unanswered.front() {
-            let error = first.last(match first.may_be_stored {
+            let error = match first.may_be_stored {
                 true => error,
                 false => self.tried.cause(error),
-            });
+            };
+            let error = first.last(error, self.shared.env.clock.as_ref());
             self.answer_first(Err(error));
         }
     }

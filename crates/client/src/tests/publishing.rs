@@ -153,3 +153,13 @@ async fn a_stream_without_a_broker_says_so_for_each_event() {
     }
     within("the end", stream.finish()).await;
 }
+
+#[tokio::test]
+async fn a_batch_does_not_send_its_caller_back_with_a_key_that_is_forgotten_by_then() {
+    let fates = [Refused("unknown_outcome"), Refused("rate_limited")];
+    let (_broker, address) = Broker::start(&fates).await;
+    let events = vec![Publish::json("/a", "0").with_key("k")];
+    let results = within("a batch", client(&[address]).publish_batch(events)).await;
+    let refused = results.expect("answered").remove(0).expect_err("given up");
+    assert_eq!(refused.code(), "unknown_outcome");
+}

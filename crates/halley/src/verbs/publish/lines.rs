@@ -375,7 +375,7 @@ fn is_of_its_own(why: &ClientError) -> bool {
 
 /// Names what helps where a shard remembers too many keys to take another one: each saved event has one.
 fn make_room(mut failure: Failure) -> Failure {
-    if let Failure::Refused { detail, .. } = &mut failure
+    if let Failure::Refused { detail, .. } | Failure::Unreachable(detail) = &mut failure
         && detail.contains("idempotency keys")
     {
         let whose = match detail.contains("one client") {
