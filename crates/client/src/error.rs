@@ -303,7 +303,7 @@ mod tests {
         for code in ["body_invalid", "payload_too_large", "key_conflict"] {
             assert_eq!(told(refused(code), Harm::Twice), code);
         }
-        for harm in [Harm::None, Harm::Twice] {
+        for harm in [Harm::None, Harm::OnceForgotten, Harm::Twice] {
             let unreachable = ClientError::Unreachable {
                 detail: String::new(),
             };

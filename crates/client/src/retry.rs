@@ -361,7 +361,7 @@ mod tests {
     async fn the_last_word_does_not_deny_what_an_earlier_attempt_may_have_done() {
         for first in [ClientError::no_answer("none"), refused("unknown_outcome")] {
             let after = |harm, error| told(harm, [first.clone(), error]);
-            for harm in [Harm::None, Harm::Twice] {
+            for harm in [Harm::None, Harm::OnceForgotten, Harm::Twice] {
                 assert_eq!(after(harm, unreachable()).await, "unknown_outcome");
             }
             for code in ["overloaded", "no_leader", "forbidden"] {
@@ -371,13 +371,14 @@ mod tests {
                     "{code}"
                 );
                 assert_eq!(after(Harm::None, refused(code)).await, code);
+                assert_eq!(after(Harm::OnceForgotten, refused(code)).await, code);
             }
             assert_eq!(
                 after(Harm::Twice, refused("body_invalid")).await,
                 "body_invalid"
             );
         }
-        for harm in [Harm::None, Harm::Twice] {
+        for harm in [Harm::None, Harm::OnceForgotten, Harm::Twice] {
             let before = refused("overloaded");
             assert_eq!(
                 told(harm, [before.clone(), refused("no_leader")]).await,
@@ -389,7 +390,7 @@ mod tests {
 
     #[tokio::test]
     async fn no_leader_is_told_in_the_place_of_unreachable_only_where_nothing_may_be_done() {
-        for harm in [Harm::None, Harm::Twice] {
+        for harm in [Harm::None, Harm::OnceForgotten, Harm::Twice] {
             let refusal = [refused("no_leader"), unreachable()];
             assert_eq!(told(harm, refusal).await, "no_leader");
             let unknown = ClientError::no_answer("none");

@@ -178,13 +178,15 @@ async fn one_that_may_be_stored_does_not_go_again_once_its_shard_has_forgotten_i
 #[tokio::test(start_paused = true)]
 async fn waits_behind_one_that_finds_no_room_give_it_no_time() {
     let node = Node::new(1, &[Fate::NoRoom; 10_000]).await;
+    // The wait of the second ends while the first still has time.
+    tokio::time::advance(Duration::from_secs(45)).await;
     let began = tokio::time::Instant::now();
-    let first = node.queue(2, &[2, 4, 3, 6]).next().await.remove(0);
+    let first = node.queue(2, &[0, 3]).next().await.remove(0);
     assert_eq!(
         first.answer.expect_err("no room").code.as_str(),
         "overloaded"
     );
-    let most = Duration::from_secs(61) + node.broker.config.deadline;
+    let most = Duration::from_secs(1) + node.broker.config.deadline;
     assert!(began.elapsed() < most, "{:?}", began.elapsed());
 }
 
