@@ -1,8 +1,9 @@
 //! Durable publishes beside JetStream's: `cargo xtask bench publish`.
 //!
-//! Three Halley replicas and three `nats-server` processes (Debian's package; left out where it is not installed) take
+//! Three Halley replicas and three `nats-server` processes (the first on the `PATH`; left out where there is none) take
 //! turns on this machine: each begins anew, is published to in every shape, and ends before the next begins. Halley
 //! answers after `fdatasync` by a majority, JetStream (a stream of three replicas, in files) from the page cache.
+//! From 2.15 on it has a second turn, in which it syncs before it answers too.
 //! The [`floor`] shows what the syncs alone cost a single publisher here. Loads for one node have a row for the leader and one for a follower.
 //!
 //! `HALLEY_BENCH_DIR` and `HALLEY_BENCH_SECONDS` are those of `replicated`; `HALLEY_BENCH_TURNS` is how often each has its
@@ -32,6 +33,7 @@ mod streams;
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
+use jetstream::Syncs;
 use sides::{Row, Side};
 use support::{number, other_program};
 
@@ -55,9 +57,15 @@ fn main() -> Result<(), String> {
         )
         .chain([Side::Floor])
         .collect();
-    match jetstream::is_installed() {
-        true => sides.push(Side::JetStream),
-        false => println!("not compared with JetStream: nats-server is not installed"),
+    if let Some(version) = jetstream::version() {
+        println!("{version}");
+        sides.push(Side::JetStream(Syncs::Later));
+        match jetstream::syncs_like_halley(&version) {
+            true => sides.push(Side::JetStream(Syncs::Always)),
+            false => println!("not compared with a JetStream that syncs: that takes 2.15 or later"),
+        }
+    } else {
+        println!("not compared with JetStream: nats-server is not installed");
     }
     let mut measured: BTreeMap<(Row, usize), Vec<sides::Measured>> = BTreeMap::new();
     for turn in 0..number("HALLEY_BENCH_TURNS", 5) {

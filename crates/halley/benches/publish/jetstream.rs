@@ -28,9 +28,37 @@ const NODES: u16 = 3;
 const BEGIN: Duration = Duration::from_secs(30);
 const STREAM: &str = r#"{"name":"BENCH","subjects":["bench.*"],"num_replicas":3,"storage":"file","retention":"limits"}"#;
 
-pub(crate) fn is_installed() -> bool {
-    let asked = Command::new(PROGRAM).arg("--version").output();
-    asked.is_ok_and(|output| output.status.success())
+/// When a server syncs what it has written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Syncs {
+    /// Long after it has answered, which is its default.
+    Later,
+    /// Before it answers.
+    Always,
+}
+
+/// What the program says of its version, if it is installed.
+pub(crate) fn version() -> Option<String> {
+    let asked = Command::new(PROGRAM).arg("--version").output().ok()?;
+    let said = String::from_utf8_lossy(&asked.stdout);
+    asked.status.success().then(|| said.trim().to_owned())
+}
+
+/// Whether [`Syncs::Always`] is a fair comparison in this `version`. Before 2.15 it syncs the stream as well as its Raft log, or lacks
+/// the setting.
+pub(crate) fn syncs_like_halley(version: &str) -> bool {
+    let numbers = version.split(|it: char| !it.is_ascii_digit());
+    numbers.filter_map(|it| it.parse::<u32>().ok()).ge([2, 15])
+}
+
+/// The program, with a file in `directory` for the setting, which has no flag.
+fn syncing_always(directory: &Path) -> Command {
+    let file = directory.join("nats.conf");
+    std::fs::create_dir_all(directory).expect("the directory can be made");
+    std::fs::write(&file, "jetstream { sync_interval: always }\n").expect("it can be written");
+    let mut command = Command::new(PROGRAM);
+    command.arg("-c").arg(file);
+    command
 }
 
 /// The servers, ended and their files gone when dropped.
@@ -41,7 +69,7 @@ struct Servers {
 }
 
 impl Servers {
-    fn start(data: PathBuf) -> Self {
+    fn start(data: PathBuf, syncs: Syncs) -> Self {
         let base = support::ports::free(NODES);
         let client = |node| base + node * support::ports::NODE;
         let routes: Vec<String> = (0..NODES)
@@ -49,7 +77,10 @@ impl Servers {
             .collect();
         let start = |node: u16| {
             let name = format!("n{node}");
-            let mut command = Command::new(PROGRAM);
+            let mut command = match syncs {
+                Syncs::Later => Command::new(PROGRAM),
+                Syncs::Always => syncing_always(&data.join(&name)),
+            };
             command.args([
                 "-a",
                 "127.0.0.1",
@@ -89,9 +120,9 @@ impl Drop for Servers {
     }
 }
 
-pub(crate) fn turn(root: &Path, time: Duration) -> Vec<(Row, Measured)> {
+pub(crate) fn turn(syncs: Syncs, root: &Path, time: Duration) -> Vec<(Row, Measured)> {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let servers = Servers::start(root.join("jetstream"));
+    let servers = Servers::start(root.join("jetstream"), syncs);
     let leader = runtime.block_on(begin(&servers.ports));
     let pids = servers.pids();
     let measure = |first: At, shape| {

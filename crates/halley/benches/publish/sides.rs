@@ -7,7 +7,8 @@ use std::{
 };
 
 use crate::{
-    floor, halley, jetstream,
+    floor, halley,
+    jetstream::{self, Syncs},
     load::{By, Shape},
     support::At,
 };
@@ -19,7 +20,7 @@ pub(crate) enum Side {
     /// Two files that are written and synced, and nothing else.
     Floor,
     /// Three `nats-server`.
-    JetStream,
+    JetStream(Syncs),
 }
 
 impl fmt::Display for Side {
@@ -28,7 +29,8 @@ impl fmt::Display for Side {
             Self::Halley(None) => f.pad("Halley"),
             Self::Halley(Some(program)) => f.pad(&program.to_string_lossy()),
             Self::Floor => f.pad("floor"),
-            Self::JetStream => f.pad("JetStream"),
+            Self::JetStream(Syncs::Later) => f.pad("JetStream"),
+            Self::JetStream(Syncs::Always) => f.pad("JetStream that syncs"),
         }
     }
 }
@@ -39,7 +41,7 @@ impl Side {
         match self {
             Self::Halley(program) => halley::turn(program.as_deref(), root, time),
             Self::Floor => floor::turn(root, time),
-            Self::JetStream => jetstream::turn(root, time),
+            Self::JetStream(syncs) => jetstream::turn(*syncs, root, time),
         }
     }
 }
