@@ -194,6 +194,14 @@ impl Snapshots {
         self.urgent.store(urgent, Ordering::Release);
     }
 
+    /// Bytes that their disk shows as free; a quota may leave fewer.
+    ///
+    /// # Errors
+    /// What the operating system says.
+    pub fn free_bytes(&self) -> io::Result<u64> {
+        Ok(self.disk.space(&self.directory)?.available)
+    }
+
     /// Begins a snapshot of `group` that stands at `index`, with `head`: what its owner wants to know before
     /// reading the content, at most 1 MiB. One that stands lower than the newest when it is finished does not
     /// become the newest.

@@ -307,6 +307,14 @@ impl Wal {
         reading::read(&self.inner.shared, group, &range, most)
     }
 
+    /// Whether the entries of `group` from `index` on are in memory, so that reading them does not block.
+    #[must_use]
+    pub fn is_in_memory(&self, group: GroupId, index: u64) -> bool {
+        let state = self.inner.shared.state();
+        let live = state.live.get(&group);
+        live.is_some_and(|live| live.cached(index).is_some())
+    }
+
     /// Keeps the entries of `group` through `through` in memory no longer: they are read from the disk from now on.
     pub fn forget(&self, group: GroupId, through: u64) {
         if let Some(live) = self.inner.shared.state().live.get_mut(&group) {
@@ -328,7 +336,15 @@ impl Wal {
 
     /// Writes the entries of `group` again, into the newest segment, so that the older ones can go. False when there
     /// are none or they have more than [`Wal::COPY_BYTES_MAX`] bytes: nothing happens then.
+    ///
+    /// Nothing else is written meanwhile, so [read](Wal::read) entries first that may have left the page cache. Where one cannot
+    /// be read, all stay where they are.
     pub fn copy_forward(&self, group: GroupId) -> bool {
+        self.copy_forward_then(group, Box::new(|_| ()))
+    }
+
+    /// The same; `done` says when that is over, and is dropped where there is nothing or too much to copy.
+    pub fn copy_forward_then(&self, group: GroupId, done: Done) -> bool {
         let state = self.state(group);
         if state.first == state.next || state.bytes > Self::COPY_BYTES_MAX {
             return false;
@@ -336,7 +352,7 @@ impl Wal {
         let op = Op {
             group,
             what: What::CopyForward,
-            done: None,
+            done: Some(done),
         };
         let taken = self.inner.shared.hand_in(op, |_| ());
         if taken {
