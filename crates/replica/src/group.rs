@@ -7,6 +7,7 @@ mod growth;
 mod holding;
 mod lanes;
 mod leadership;
+mod reading;
 mod refused_candidate;
 mod replacing;
 mod upkeep;
@@ -25,8 +26,7 @@ use bytes::Bytes;
 use halley_env::{Clock, Env, Task};
 use halley_store::{GroupId, Snapshots, Wal};
 use openraft::{
-    Config, EmptyNode, LinearizerOption, Raft, ReadPolicy, ServerState, SnapshotPolicy,
-    StepDownPolicy,
+    Config, EmptyNode, Raft, ServerState, SnapshotPolicy, StepDownPolicy,
     async_runtime::WatchReceiver as _,
     errors::{ClientWriteError, RaftError},
     raft::{AppendEntriesRequest, ClientWriteResult, StreamAppendResult, TransferLeaderRequest},
@@ -42,9 +42,10 @@ use crate::{
     raft::{
         Answer, LeaderId, LogId, Payload, Runtime, Ticks, Told, Types,
         answered::Answered,
+        confirmed::Confirmed,
         lagging::Lagging,
         log::GroupLog,
-        machine::{GroupState, Machine, described},
+        machine::{GroupState, Machine, SnapshotRoom, described},
         message::AppendedForm,
         network::Links,
         unwritten::Unwritten,
@@ -76,6 +77,8 @@ pub(crate) struct Ground {
     pub(crate) timing: Timing,
     /// Most entries kept behind a snapshot.
     pub(crate) log_entries: u64,
+    /// Bytes of a file of the log.
+    pub(crate) segment_bytes: u64,
     pub(crate) fatal: Fatal,
     /// The disk takes nothing more from leaders: the log would fail, and with it the node.
     pub(crate) brim: Arc<AtomicBool>,
@@ -105,9 +108,11 @@ pub(crate) struct Group {
     growth: Mutex<growth::Growth>,
     lagging: Arc<Lagging>,
     answered: Arc<Answered>,
+    confirmed: Arc<Confirmed>,
     unwritten: Arc<Unwritten>,
     watcher: Mutex<Option<Task>>,
     pub(crate) machine: Arc<dyn Machine>,
+    pub(crate) snapshot_room: Arc<SnapshotRoom>,
 }
 
 impl fmt::Debug for Group {
@@ -157,7 +162,7 @@ impl Group {
         ground: Ground,
     ) -> Result<Arc<Self>, String> {
         let env = &ground.env;
-        let log = GroupLog::new(ground.wal.clone(), id);
+        let log = GroupLog::new(ground.wal.clone(), id).reading_away(Arc::clone(&env.spawn));
         let unwritten = log.unwritten();
         let lagging = Lagging::new(ground.wal.clone(), id);
         let links = Links::new(
@@ -170,6 +175,7 @@ impl Group {
             Arc::clone(&env.spawn),
         );
         let answered = Arc::clone(&links.answered);
+        let confirmed = Arc::clone(&links.confirmed);
         let snapshots = ground.snapshots.clone();
         if let Some(newest) = snapshots.newest(id) {
             let told = |error: std::io::Error| format!("{name}: {error}");
@@ -177,7 +183,9 @@ impl Group {
                 log.yield_to(last).map_err(told)?;
             }
         }
-        let state = GroupState::new(id, Arc::clone(&machine), snapshots, Arc::clone(&env.spawn));
+        let snapshot_room = Arc::new(SnapshotRoom::leaving(ground.segment_bytes));
+        let (room, spawn) = (Arc::clone(&snapshot_room), Arc::clone(&env.spawn));
+        let state = GroupState::new(id, Arc::clone(&machine), snapshots, room, spawn);
         let config = config(&name, ground.timing).validate();
         let config = Arc::new(config.map_err(|error| error.to_string())?);
         let starting = Raft::new(ground.me.get(), config, links, log, state);
@@ -214,9 +222,11 @@ impl Group {
             growth: Mutex::default(),
             lagging,
             answered,
+            confirmed,
             unwritten,
             watcher: Mutex::new(Some(watcher)),
             machine,
+            snapshot_room,
         }))
     }
 
@@ -340,23 +350,6 @@ impl Group {
         };
         self.propose(payload, tell).await;
         answer.await.unwrap_or(Err(Unanswered::Unknown))
-    }
-
-    /// Completes once this node has applied all that was committed when the call began, if it leads (ReadIndex).
-    pub(crate) async fn read_index(&self) -> Result<(), Unanswered> {
-        // Followers answer behind their syncs.
-        let within = self.ground.timing.election_max.max(limits::ASK_MAX);
-        let policy = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(within);
-        let reading = self.raft.ensure_linearizable(policy);
-        match self.within(reading).await {
-            Ok(_) => Ok(()),
-            Err(RaftError::APIError(openraft::errors::LinearizableReadError::ForwardToLeader(
-                forward,
-            ))) => Err(Unanswered::Elsewhere(
-                forward.leader_id.and_then(NodeId::new),
-            )),
-            Err(_) => Err(Unanswered::Elsewhere(None)),
-        }
     }
 
     /// Answers a peer's question; whether votes may be given is the caller's to know.

@@ -70,8 +70,10 @@ pub(crate) const SHARDS_DEFAULT: ShardCount =
     ShardCount::new(1).expect("one is a number of shards");
 /// Bytes of a group's own log beyond those that made a snapshot due, after which it is written in a hurry.
 pub(crate) const SNAPSHOT_LATE_BYTES: u64 = 48 * 1024 * 1024;
-/// How long a snapshot that found no room waits before it is written again.
+/// The pause after a snapshot that found no room.
 pub(crate) const SNAPSHOT_AGAIN: Duration = Duration::from_secs(2);
+/// It doubles up to this.
+pub(crate) const SNAPSHOT_AGAIN_MAX: Duration = Duration::from_secs(16);
 /// How long a follower may leave an append unanswered before the stream is given up.
 pub(crate) const APPEND_ANSWER_MAX: Duration = Duration::from_secs(3);
 /// It has a second more for so many bytes of the append: all groups share the line to it.

@@ -80,6 +80,10 @@ impl Machine for MetaMachine {
 struct FrozenMeta(Bytes);
 
 impl Frozen for FrozenMeta {
+    fn estimated_bytes(&self) -> u64 {
+        self.0.len() as u64
+    }
+
     fn write(&self, out: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
         out(&self.0)
     }

@@ -7,6 +7,7 @@ mod admit;
 mod answering;
 mod begin;
 mod contacts;
+mod copying;
 mod current;
 mod describe;
 mod finding;
@@ -174,6 +175,7 @@ impl Node {
             asker: asker.clone(),
             timing: config.timing,
             log_entries: config.keeping.log_entries,
+            segment_bytes: config.keeping.segment_bytes,
             fatal,
             brim: Arc::default(),
         };

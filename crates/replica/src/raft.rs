@@ -5,6 +5,7 @@
 
 pub(crate) mod answered;
 pub(crate) mod arriving;
+pub(crate) mod confirmed;
 mod flag;
 mod heartbeat;
 pub(crate) mod lagging;

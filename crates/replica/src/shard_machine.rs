@@ -82,6 +82,10 @@ pub(crate) fn beginning() -> Shard {
 struct FrozenShard(Shard);
 
 impl Frozen for FrozenShard {
+    fn estimated_bytes(&self) -> u64 {
+        self.0.windows().bytes()
+    }
+
     fn write(&self, out: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
         codec::encode_snapshot(&self.0).try_for_each(|piece| out(&piece))
     }

@@ -13,8 +13,10 @@ use halley_log::LogError;
 use halley_shard::Command;
 use halley_store::GroupId;
 
-use super::{Node, begin::META, held};
-use crate::{group::Group, limits, raft::machine::away, room::Fill, shard::Shard};
+use super::{Node, begin::META, copying::Copying, held};
+use crate::{
+    group::Group, limits, meta::MetaCommand, raft::machine::away, room::Fill, shard::Shard,
+};
 
 /// What the groups' logs were asked to let go when they were looked at last.
 #[derive(Debug, Default)]
@@ -25,6 +27,7 @@ pub(super) struct Asked {
     applied: BTreeMap<GroupId, u64>,
     /// Whose old files were looked after last.
     last: Option<GroupId>,
+    copying: Copying,
 }
 
 impl Asked {
@@ -139,11 +142,19 @@ impl Node {
         state.unwrap_or(0).max(self.config.keeping.snapshot_bytes)
     }
 
-    /// The same, unless there may be no room for it: a snapshot that does not fit would end the node.
+    /// The same, unless the disk is full and may have no room for it.
     pub(super) fn snapshot_fits(&self, id: GroupId) -> Option<u64> {
         let due = self.snapshot_due(id);
         let full = self.full.load(Ordering::Acquire);
         (!full || 2 * due < self.free.load(Ordering::Acquire)).then_some(due)
+    }
+
+    /// The same of one that this node writes. Meta's state is small, and a snapshot that waits for room is measured at each try.
+    fn own_snapshot_fits(&self, group: &Group) -> Option<u64> {
+        match group.id() == META || group.snapshot_room.is_awaited() {
+            true => Some(self.snapshot_due(group.id())),
+            false => self.snapshot_fits(group.id()),
+        }
     }
 
     pub(super) async fn keep_logs(&self, asked: &mut Asked) {
@@ -164,17 +175,23 @@ impl Node {
         for shard in self.shards() {
             let id = shard.group.id();
             let asked = asked.upto.entry(id).or_default();
-            let due = self.snapshot_fits(id);
+            let due = self.own_snapshot_fits(&shard.group);
             shard.group.keep_log(due, full, asked).await;
         }
         if let Some(meta) = self.meta() {
             let asked = asked.upto.entry(META).or_default();
-            // Its state is small.
-            let due = Some(self.snapshot_due(META));
+            let due = self.own_snapshot_fits(&meta.group);
             meta.group.keep_log(due, full, asked).await;
         }
         // On a full disk, too: leaders go on sending entries, and one old entry keeps every file behind it.
-        let mut groups = self.groups();
+        if !asked.copying.is_under_way() {
+            self.let_old_files_go(full, asked).await;
+        }
+    }
+
+    /// Has the entries that keep old files of the log copied, or replaced by snapshots.
+    async fn let_old_files_go(&self, full: bool, asked: &mut Asked) {
+        let (mut groups, mut to_copy) = (self.groups(), Vec::new());
         groups.sort_by_key(|group| asked.turn(group.id()));
         for group in groups {
             let state = self.ground.wal.state(group.id());
@@ -182,13 +199,15 @@ impl Node {
             let own = self.snapshot_due(group.id()) / self.config.keeping.segment_bytes.max(1);
             // Twice, since the log reaches back over two snapshots.
             if state.segments <= 2 * (limits::PINNED_SEGMENTS_MAX + own) {
+                asked.copying.forget(group.id());
                 continue;
             }
             asked.last = Some(group.id());
+            let is_unreadable = asked.copying.is_unreadable(group.id());
             let asked = asked.upto.entry(group.id()).or_default();
-            if state.bytes <= limits::COPY_FORWARD_BYTES_MAX {
-                self.ground.wal.copy_forward(group.id());
-            } else if self.snapshot_fits(group.id()).is_some() && !group.let_files_go(asked).await {
+            if state.bytes <= limits::COPY_FORWARD_BYTES_MAX && !is_unreadable {
+                to_copy.push(group.id());
+            } else if self.own_snapshot_fits(&group).is_some() && !group.let_files_go(asked).await {
                 self.move_on(&group, asked).await;
             }
             if full {
@@ -196,16 +215,24 @@ impl Node {
                 break;
             }
         }
+        asked.copying.begin(to_copy, &self.ground);
     }
 
     /// A group to which nothing happens any more keeps old files: with one entry more it can be snapshotted again. Where
     /// another node leads, that one has what a damaged snapshot would cost here.
     async fn move_on(&self, group: &Group, asked: &mut u64) {
+        if !group.leads() {
+            return group.purge_all(asked).await;
+        }
         let mut shards = self.shards().iter();
-        match shards.find(|shard| shard.group.id() == group.id() && shard.group.leads()) {
-            // Nobody waits for it; it is looked at again.
-            Some(shard) => shard.packer.push_own(&Command::Tick),
-            None => group.purge_all(asked).await,
+        let told = group.told();
+        // Nobody waits for the entry; the group is looked at again.
+        if let Some(shard) = shards.find(|shard| shard.group.id() == group.id()) {
+            shard.packer.push_own(&Command::Tick);
+        } else if told.newest == told.applied {
+            // Changes are numbered from 1, so this does nothing.
+            let nothing = MetaCommand::ChangeDone { number: 0 };
+            group.propose(nothing.encode(), drop).await;
         }
     }
 }

@@ -6,10 +6,11 @@
 use std::{
     fmt, io,
     ops::{Bound, RangeBounds},
-    sync::Arc,
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 use bytes::Bytes;
+use halley_env::Spawn;
 use halley_store::{GroupId, Slot, Wal};
 use openraft::{
     RaftLogReader,
@@ -19,6 +20,7 @@ use tokio::sync::oneshot;
 
 use super::{
     Entry, LogId, Types, Vote,
+    machine::away,
     message::{self, EntryForm, PlaceForm, VoteForm},
     spare::Committed,
     unwritten::Unwritten,
@@ -39,6 +41,9 @@ pub(crate) struct GroupLog {
     unwritten: Arc<Unwritten>,
     voting: Arc<Voting>,
     committed: Arc<Committed>,
+    /// Place of the entry that was appended last, or found at the end at the start: it may have been damaged on the disk since.
+    newest: Arc<Mutex<Option<LogId>>>,
+    spawn: Option<Arc<dyn Spawn>>,
 }
 
 impl fmt::Debug for GroupLog {
@@ -58,6 +63,16 @@ impl GroupLog {
             unwritten: Arc::default(),
             voting: Arc::default(),
             committed: Arc::default(),
+            newest: Arc::default(),
+            spawn: None,
+        }
+    }
+
+    /// The same for a running group. What a follower lacks is read from the disk by `spawn`, so that commits and heartbeats go on.
+    pub(crate) fn reading_away(self, spawn: Arc<dyn Spawn>) -> Self {
+        Self {
+            spawn: Some(spawn),
+            ..self
         }
     }
 
@@ -87,10 +102,17 @@ impl GroupLog {
         Ok(entry.map(|entry| entry.log_id))
     }
 
+    fn newest(&self) -> MutexGuard<'_, Option<LogId>> {
+        self.newest.lock().expect("nobody panics holding it")
+    }
+
     /// Place of the newest entry, kept or purged.
     pub(crate) fn last(&self) -> io::Result<Option<LogId>> {
         let state = self.wal.state(self.group);
         if state.next > state.first {
+            if let Some(known) = self.newest().filter(|known| known.index == state.next - 1) {
+                return Ok(Some(known));
+            }
             let newest = self.place(state.next - 1)?;
             return Ok(Some(newest.ok_or(io::ErrorKind::UnexpectedEof)?));
         }
@@ -192,7 +214,14 @@ impl RaftLogReader<Types> for GroupLog {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        let entries = self.read(start..end, limits::READ_BYTES)?;
+        let read = move |log: &Self| log.read(start..end, limits::READ_BYTES);
+        let entries = match &self.spawn {
+            Some(spawn) if !self.wal.is_in_memory(self.group, start) => {
+                let log = self.clone();
+                away(spawn.as_ref(), move || read(&log)).await?
+            }
+            _ => read(self)?,
+        };
         // A sender that has been given up may still ask for what was purged since. What comes behind a hole must not
         // reach anybody; for nothing it asks again, until it is told that it was given up.
         let begins = entries.first().map(|entry| entry.log_id.index);
@@ -216,9 +245,11 @@ impl RaftLogStorage<Types> for GroupLog {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
+        let last_log_id = self.last()?;
+        *self.newest() = last_log_id;
         Ok(LogState {
             last_purged_log_id: purged(self.wal.state(self.group).purged)?,
-            last_log_id: self.last()?,
+            last_log_id,
         })
     }
 
@@ -267,10 +298,11 @@ impl RaftLogStorage<Types> for GroupLog {
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
-        let mut first = None;
+        let (mut first, mut last) = (None, None);
         let mut encoded = Vec::new();
         for entry in entries {
             first.get_or_insert(entry.log_id.index);
+            last = Some(entry.log_id);
             encoded.push(message::encode(&EntryForm::from(&entry)));
         }
         let Some(first) = first else {
@@ -283,7 +315,9 @@ impl RaftLogStorage<Types> for GroupLog {
             drop(counted);
             callback.io_completed(result);
         });
-        self.wal.append(self.group, first, encoded, report)
+        self.wal.append(self.group, first, encoded, report)?;
+        *self.newest() = last;
+        Ok(())
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {

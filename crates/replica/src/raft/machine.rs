@@ -3,19 +3,17 @@
 //! Invariant: the state is a function of the entries applied; a snapshot holds exactly what was applied up to
 //! the place in its head, frozen before anything later was.
 
-use std::{
-    fmt, io,
-    sync::{Arc, Weak},
-};
+mod builder;
+
+use std::{fmt, io, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, TryStreamExt as _};
-use halley_env::{Spawn, is_full};
+use halley_env::Spawn;
 use halley_store::{GroupId, SnapshotFile, Snapshots};
 use openraft::{
-    EntryPayload, RaftSnapshotBuilder,
+    EntryPayload,
     storage::{EntryResponder, RaftStateMachine, Snapshot},
-    type_config::TypeConfigExt as _,
 };
 use tokio::sync::oneshot;
 
@@ -24,6 +22,8 @@ use super::{
     message::{self, SnapshotForm},
 };
 use crate::{limits, malformed::Malformed};
+use builder::Builder;
+pub(crate) use builder::SnapshotRoom;
 
 /// What a group's entries change.
 pub(crate) trait Machine: Send + Sync + 'static {
@@ -42,11 +42,20 @@ pub(crate) trait Machine: Send + Sync + 'static {
 
 /// A frozen state, to be written.
 pub(crate) trait Frozen: Send + Sync {
+    /// About how long the content is; cheap.
+    fn estimated_bytes(&self) -> u64;
     /// Gives the content to `out`, piece by piece. May take long.
     fn write(&self, out: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()>;
 }
 
-type RaftSnapshot = Snapshot<LeaderId, u64, openraft::EmptyNode, SnapshotFile>;
+/// `None` only from a [`Builder`] that found no room.
+pub(super) type SnapshotData = Option<SnapshotFile>;
+pub(super) type RaftSnapshot = Snapshot<LeaderId, u64, openraft::EmptyNode, SnapshotData>;
+
+/// The file of a snapshot that Raft sends or installs.
+pub(super) fn file_of(data: SnapshotData) -> SnapshotFile {
+    data.expect("Raft keeps only the head of what a builder returns")
+}
 
 /// A group's state as openraft moves it.
 pub(crate) struct GroupState {
@@ -58,6 +67,7 @@ pub(crate) struct GroupState {
     membership: StoredMembership,
     /// Whoever writes a snapshot of it goes on only while this lives.
     wanted: Arc<()>,
+    room: Arc<SnapshotRoom>,
 }
 
 impl GroupState {
@@ -66,6 +76,7 @@ impl GroupState {
         group: GroupId,
         machine: Arc<dyn Machine>,
         snapshots: Snapshots,
+        room: Arc<SnapshotRoom>,
         spawn: Arc<dyn Spawn>,
     ) -> Self {
         Self {
@@ -76,6 +87,7 @@ impl GroupState {
             applied: None,
             membership: StoredMembership::default(),
             wanted: Arc::default(),
+            room,
         }
     }
 }
@@ -120,7 +132,7 @@ fn told<T: Send + 'static>(
 }
 
 impl RaftStateMachine<Types> for GroupState {
-    type SnapshotData = SnapshotFile;
+    type SnapshotData = SnapshotData;
     type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
@@ -149,24 +161,15 @@ impl RaftStateMachine<Types> for GroupState {
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder {
-            group: self.group,
-            frozen: Some(self.machine.freeze()),
-            snapshots: self.snapshots.clone(),
-            spawn: Arc::clone(&self.spawn),
-            wanted: Arc::downgrade(&self.wanted),
-            meta: SnapshotMeta {
-                last_log_id: self.applied,
-                last_membership: self.membership.clone(),
-            },
-        }
+        Builder::of(self)
     }
 
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta,
-        snapshot: SnapshotFile,
+        snapshot: SnapshotData,
     ) -> io::Result<()> {
+        let snapshot = file_of(snapshot);
         let machine = Arc::clone(&self.machine);
         let (group, snapshots) = (self.group, self.snapshots.clone());
         away(self.spawn.as_ref(), move || {
@@ -202,7 +205,7 @@ pub(crate) fn described(snapshot: SnapshotFile) -> io::Result<RaftSnapshot> {
     let form: SnapshotForm = message::decode("head of a snapshot", snapshot.head.clone())?;
     Ok(Snapshot {
         meta: form.into(),
-        snapshot,
+        snapshot: Some(snapshot),
     })
 }
 
@@ -215,74 +218,5 @@ fn whole(snapshot: &SnapshotFile) -> io::Result<Bytes> {
             return Ok(content.freeze());
         }
         content.extend_from_slice(&more);
-    }
-}
-
-/// Writes one frozen state.
-pub(crate) struct Builder {
-    group: GroupId,
-    frozen: Option<Box<dyn Frozen>>,
-    snapshots: Snapshots,
-    spawn: Arc<dyn Spawn>,
-    /// Dead once the group has ended.
-    wanted: Weak<()>,
-    meta: SnapshotMeta,
-}
-
-impl Builder {
-    /// Writes it; gives it back where there is no room for it.
-    async fn write(&self, frozen: Box<dyn Frozen>) -> io::Result<Written> {
-        let head = message::encode(&SnapshotForm::from(&self.meta));
-        let index = self.meta.last_log_id.map_or(0, |last| last.index);
-        let (group, snapshots) = (self.group, self.snapshots.clone());
-        let wanted = self.wanted.clone();
-        unhurried(self.spawn.as_ref(), move || {
-            let writing = || {
-                let mut writer = snapshots.create(group, index, head)?.unhurried();
-                frozen.write(&mut |piece| match wanted.strong_count() {
-                    0 => Err(io::Error::other("the group has ended")),
-                    _ => writer.write(piece),
-                })?;
-                writer.finish()
-            };
-            // Old states are freed here, away from the tasks.
-            match writing() {
-                Err(error) if is_full(&error) => Ok(Written::NoRoom(frozen, error)),
-                written => written.map(Written::Whole),
-            }
-        })
-        .await
-    }
-}
-
-/// What became of a snapshot.
-enum Written {
-    Whole(SnapshotFile),
-    NoRoom(Box<dyn Frozen>, io::Error),
-}
-
-impl RaftSnapshotBuilder<Types> for Builder {
-    type SnapshotData = SnapshotFile;
-
-    /// A snapshot that finds no room waits for it: Raft would take its failure for the end.
-    async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
-        let frozen = self.frozen.take();
-        let mut frozen = frozen.ok_or_else(|| io::Error::other("a builder builds once"))?;
-        let snapshot = loop {
-            match self.write(frozen).await? {
-                Written::Whole(snapshot) => break snapshot,
-                Written::NoRoom(_, error) if self.wanted.strong_count() == 0 => return Err(error),
-                Written::NoRoom(again, error) => {
-                    tracing::warn!(%error, group = self.group.0, "a snapshot waits for room");
-                    frozen = again;
-                }
-            }
-            Types::sleep(limits::SNAPSHOT_AGAIN).await;
-        };
-        metrics::counter!("halley_replica_snapshots_written_total").increment(1);
-        Ok(Snapshot {
-            meta: self.meta.clone(),
-            snapshot,
-        })
     }
 }

@@ -257,6 +257,11 @@ impl AppendedForm {
         })
     }
 
+    /// Whether the follower knows of no later term than that of the message.
+    pub(crate) const fn accepts_leader(&self) -> bool {
+        self.higher.is_none()
+    }
+
     /// The place up to which the follower has everything, where it says so.
     pub(crate) fn acknowledged(&self) -> Option<PlaceForm> {
         self.matched

@@ -3,19 +3,20 @@
 //! Invariant: answers of a stream come in the order of its requests; a stream that leaves a request unanswered
 //! for too long ends, so that its owner opens another.
 
+mod snapshot;
+
 use std::{
     collections::BTreeMap,
-    io,
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
 };
 
 use bytes::Bytes;
 use futures_util::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _, stream};
 use halley_env::{BoxFuture, Clock, Spawn};
-use halley_store::{GroupId, SnapshotFile};
+use halley_store::GroupId;
 use openraft::{
     EmptyNode, RaftNetworkFactory, RaftNetworkV2,
     base::BoxStream,
@@ -26,17 +27,17 @@ use openraft::{
         TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
         VoteResponse,
     },
-    storage::Snapshot,
 };
 
 use super::{
-    LeaderId, Types, Vote,
+    Types, Vote,
     answered::Answered,
+    confirmed::{Confirmed, StreamConfirmations},
     heartbeat::Heartbeats,
     lagging::Lagging,
     log::GroupLog,
-    machine::away,
-    message::{self, AppendForm, AppendedForm, VoteForm},
+    machine::{RaftSnapshot, SnapshotData, file_of},
+    message::{self, AppendForm, AppendedForm},
     pauses::Pauses,
     replicating::{Readers, together},
     search::{Next, Search},
@@ -67,6 +68,7 @@ pub(crate) struct Links {
     clock: Arc<dyn Clock>,
     spawn: Arc<dyn Spawn>,
     pub(crate) answered: Arc<Answered>,
+    pub(crate) confirmed: Arc<Confirmed>,
     /// By follower.
     readers: BTreeMap<u64, Arc<Readers>>,
 }
@@ -90,6 +92,7 @@ impl Links {
             clock,
             spawn,
             answered: Arc::default(),
+            confirmed: Arc::default(),
             readers: BTreeMap::new(),
         }
     }
@@ -106,6 +109,7 @@ impl RaftNetworkFactory<Types> for Links {
             more: Arc::clone(&self.more),
             lagging: Arc::clone(&self.lagging),
             answered: Arc::clone(&self.answered),
+            confirmed: Arc::clone(&self.confirmed),
             voting: self.log.voting(),
             committed: self.log.committed(),
             pauses: Pauses::default(),
@@ -127,6 +131,7 @@ pub(crate) struct Link {
     more: Arc<AtomicBool>,
     lagging: Arc<Lagging>,
     answered: Arc<Answered>,
+    confirmed: Arc<Confirmed>,
     voting: Arc<Voting>,
     committed: Arc<Committed>,
     pauses: Pauses,
@@ -160,6 +165,24 @@ impl Link {
     fn note(&self, form: &AppendedForm) {
         self.readers.note(form.is_unread);
         noted(&self.asker, self.target, self.group, form);
+    }
+
+    /// What is done with each answer on a stream of entries.
+    fn noting_answers(
+        &self,
+        spare: Arc<Spare>,
+        confirming: Arc<StreamConfirmations>,
+    ) -> impl Fn(AppendedForm) + use<> {
+        let readers = Arc::clone(&self.readers);
+        let (asker, target, group) = (self.asker.clone(), self.target, self.group);
+        move |form: AppendedForm| {
+            readers.note(form.is_unread);
+            spare.note_answered(form.acknowledged().map(Into::into));
+            if let Some(place) = form.acknowledged() {
+                confirming.note_answered(place.index);
+            }
+            noted(&asker, target, group, &form);
+        }
     }
 
     fn unexpected<T>(&self) -> Rpc<T> {
@@ -270,7 +293,11 @@ impl Link {
         request: &mut AppendEntriesRequest<Types>,
     ) -> Option<Appended> {
         if request.entries.is_empty() {
+            let reads = self.confirmed.reads_before(request);
             let answer = self.beat(request).await.inspect(|form| self.note(form));
+            if answer.as_ref().is_ok_and(AppendedForm::accepts_leader) {
+                self.confirmed.note(self.target, reads);
+            }
             return Some(answer.map(Into::into).map_err(|error| rpc_error(&error)));
         }
         let answer = match self.search.next(request).await {
@@ -308,41 +335,6 @@ impl Link {
         }
         Ok(answers)
     }
-
-    async fn send_snapshot(
-        &self,
-        vote: Vote,
-        snapshot: Snapshot<LeaderId, u64, EmptyNode, SnapshotFile>,
-    ) -> Result<Vote, PeerError> {
-        let mut head = self.head();
-        head.vote = Some(vote.into());
-        head.snapshot = Some((&snapshot.meta).into());
-        let first = stream::iter([message::encode(&head)]);
-        let taken = Arc::new(AtomicU64::new(0));
-        let counted = Arc::clone(&taken);
-        let pieces = pieces(snapshot.snapshot, Arc::clone(&self.spawn));
-        let pieces = pieces.inspect(move |_| _ = counted.fetch_add(1, Ordering::Relaxed));
-        let mut down = self
-            .open(Lane::Snapshot, first.chain(pieces).boxed())
-            .await?;
-        // A large one takes its time, as long as it gets on.
-        let answer = loop {
-            let before = taken.load(Ordering::Relaxed);
-            tokio::select! {
-                biased;
-                answer = down.next() => break answer,
-                () = self.clock.sleep(limits::SNAPSHOT_WITHIN) => {}
-            }
-            if taken.load(Ordering::Relaxed) == before {
-                break None;
-            }
-        };
-        let answer = answer
-            .unwrap_or_else(|| Err(PeerError::NoAnswer("the snapshot was not taken".into())))?;
-        let vote: VoteForm = message::decode("answer to a snapshot", answer)
-            .map_err(|error| PeerError::NoAnswer(error.to_string()))?;
-        Ok(vote.into())
-    }
 }
 
 fn appended(answer: Bytes) -> Result<AppendedForm, PeerError> {
@@ -376,29 +368,8 @@ fn noted(asker: &Asker, target: NodeId, group: GroupId, form: &AppendedForm) {
     }
 }
 
-/// A snapshot's content piece by piece, an empty one at its end: who receives it can tell it from a link that broke.
-fn pieces(file: SnapshotFile, spawn: Arc<dyn Spawn>) -> impl Stream<Item = Bytes> + Send {
-    stream::unfold(Some((file, spawn, 0_u64)), async |state| {
-        let (file, spawn, at) = state?;
-        let reading = file.clone();
-        let read = away(spawn.as_ref(), move || {
-            reading.read(at, limits::SNAPSHOT_CHUNK_BYTES)
-        })
-        .await;
-        // A file that cannot be read ends the stream without its end: the peer refuses it.
-        let piece: Bytes = read.inspect_err(broken).ok()?;
-        let next = at + u64::try_from(piece.len()).expect("a length fits");
-        let rest = (!piece.is_empty()).then_some((file, spawn, next));
-        Some((piece, rest))
-    })
-}
-
-fn broken(error: &io::Error) {
-    tracing::error!(%error, "a snapshot cannot be read");
-}
-
 impl RaftNetworkV2<Types> for Link {
-    type SnapshotData = SnapshotFile;
+    type SnapshotData = SnapshotData;
 
     fn backoff(&self) -> Option<Backoff> {
         Some(self.pauses.begin())
@@ -456,8 +427,14 @@ impl RaftNetworkV2<Types> for Link {
             let readers = Arc::clone(&self.readers);
             let (more, clock) = (Arc::clone(&self.more), Arc::clone(&self.clock));
             let spare = Arc::new(Spare::new(Arc::clone(&self.committed)));
-            let input = together(input, more, Arc::clone(&readers), Arc::clone(&spare), clock);
+            let input = together(input, more, readers, Arc::clone(&spare), clock);
+            let confirming = Arc::new(StreamConfirmations::new(
+                Arc::clone(&self.confirmed),
+                self.target,
+            ));
+            let to_confirm = Arc::clone(&confirming);
             let requests = input.map(move |request| {
+                to_confirm.note_sent(&request);
                 sent.note_sent(&request, now.monotonic());
                 message::encode(&AppendForm::from(&request))
             });
@@ -474,12 +451,7 @@ impl RaftNetworkV2<Types> for Link {
             let opened = self.open(Lane::Append, up).await;
             let down = opened.map_err(|error| rpc_error(&error))?;
             let clock = Arc::clone(&self.clock);
-            let (asker, target, group) = (self.asker.clone(), self.target, self.group);
-            let note = move |form: AppendedForm| {
-                readers.note(form.is_unread);
-                spare.note_answered(form.acknowledged().map(Into::into));
-                noted(&asker, target, group, &form);
-            };
+            let note = self.noting_answers(spare, confirming);
             let lagging = Arc::clone(&self.lagging);
             let state = Some((down, unanswered, clock, note, exhausted, lagging));
             let answers = stream::unfold(state, async |state| {
@@ -526,16 +498,17 @@ impl RaftNetworkV2<Types> for Link {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot<LeaderId, u64, EmptyNode, SnapshotFile>,
+        snapshot: RaftSnapshot,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         metrics::counter!("halley_replica_snapshots_sent_total").increment(1);
-        let _on_its_way = self.lagging.send(&snapshot.snapshot);
+        let file = file_of(snapshot.snapshot);
+        let _on_its_way = self.lagging.send(&file);
         tokio::select! {
             biased;
             closed = cancel => Err(closed.into()),
-            sent = self.send_snapshot(vote, snapshot) => match sent {
+            sent = self.send_snapshot(vote, &snapshot.meta, file) => match sent {
                 Ok(vote) => Ok(SnapshotResponse::new(vote)),
                 Err(error) => Err(Unreachable::new(&error).into()),
             },

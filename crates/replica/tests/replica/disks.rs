@@ -19,9 +19,13 @@ const SEGMENT_BYTES: u64 = 32 * 1024;
 /// What others have on a disk.
 const OTHERS_BYTES: usize = 32 * 1024 * 1024;
 
-/// Three replicas of one shard, which snapshot it every few events. A disk is full when a tenth of it is free.
 async fn three(seed: u64) -> Cluster {
-    let mut cluster = Cluster::new(3, seed);
+    small_segments(3, seed).await
+}
+
+/// Replicas of one shard, which snapshot it every few events. A disk is full when a tenth of it is free.
+pub(crate) async fn small_segments(replicas: usize, seed: u64) -> Cluster {
+    let mut cluster = Cluster::new(replicas, seed);
     cluster.shards = 1;
     cluster.settings = Settings {
         retention: Retention {
@@ -41,14 +45,19 @@ async fn three(seed: u64) -> Cluster {
         free_min: u64::MAX,
     };
     cluster.start_all().await;
-    for index in 0..3 {
+    for index in 0..replicas {
         cluster.served(index).await;
     }
     cluster
 }
 
 /// Publishes at `at` until `done`, which must be so within `most`.
-async fn publish_until(cluster: &Cluster, at: usize, most: Duration, done: impl Fn() -> bool) {
+pub(crate) async fn publish_until(
+    cluster: &Cluster,
+    at: usize,
+    most: Duration,
+    done: impl Fn() -> bool,
+) {
     let publishing = async {
         while !done() {
             cluster.publish(at, EVENT_BYTES).await;
@@ -79,7 +88,7 @@ async fn renew_snapshots(cluster: &Cluster, index: usize, at: usize, most: Durat
 }
 
 /// Has others write on a disk until so many bytes are free.
-fn fill(disk: &MemoryDisk, free: u64) {
+pub(crate) fn fill(disk: &MemoryDisk, free: u64) {
     let others = disk.open("/others".as_ref()).expect("it can be made");
     let written = others.write_at(&vec![0; OTHERS_BYTES], 0);
     written.expect("there is room");
@@ -87,7 +96,7 @@ fn fill(disk: &MemoryDisk, free: u64) {
 }
 
 /// Numbers of the oldest and the newest segment of a replica's log.
-fn segments(cluster: &Cluster, index: usize) -> (u64, u64) {
+pub(crate) fn segments(cluster: &Cluster, index: usize) -> (u64, u64) {
     let files = cluster.files(index, "/data/node/log/").into_iter();
     let numbers = files.filter_map(|path| path.file_stem()?.to_str()?.parse().ok());
     let numbers: Vec<u64> = numbers.collect();
@@ -190,7 +199,7 @@ async fn a_snapshot_that_is_found_damaged_when_it_is_sent_is_written_again() {
     cluster.assert_nobody_ended();
 }
 
-fn content(disk: &MemoryDisk, path: &Path) -> Vec<u8> {
+pub(crate) fn content(disk: &MemoryDisk, path: &Path) -> Vec<u8> {
     let file = disk.open(path).expect("it is there");
     let length = file.length().expect("it has a length");
     let mut bytes = vec![0; usize::try_from(length).expect("it is small")];

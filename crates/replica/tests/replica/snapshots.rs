@@ -1,4 +1,4 @@
-//! How often snapshots come, and what a lone replica still has when one is damaged.
+//! How often snapshots come, and what a lone replica does when one is damaged or too large for its disk.
 
 use std::{
     collections::BTreeSet,
@@ -6,9 +6,10 @@ use std::{
     time::Duration,
 };
 
+use halley_env::MemoryDisk;
 use halley_shard::{Retention, Settings};
 
-use crate::cluster::Cluster;
+use crate::{cluster::Cluster, disks::fill};
 
 /// Bytes of an event's data.
 const EVENT_BYTES: usize = 2_000;
@@ -112,5 +113,63 @@ async fn replicas_write_their_snapshots_at_different_times() {
     let apart = EVENTS_BETWEEN / 6..=EVENTS_BETWEEN / 2;
     let are_apart = |two: &[u64]| apart.contains(&(two[1] - two[0]));
     assert!(places.windows(2).all(are_apart), "{places:?}");
+    cluster.assert_nobody_ended();
+}
+
+/// Bytes that are left of a disk whose shard has 2 MB.
+const LITTLE_ROOM: u64 = 1_600_000;
+
+/// A lone replica whose first snapshot has become due after `take_room`, and is too large for [`LITTLE_ROOM`].
+async fn with_a_snapshot_too_large(free_min: u64, take_room: impl Fn(&MemoryDisk)) -> Cluster {
+    let mut cluster = small_state(1);
+    cluster.settings.retention.events_max = 100;
+    cluster.settings.retention.bytes_max = 4_000_000;
+    cluster.disk.free_min = free_min;
+    cluster.keeping.segment_bytes = 64 * 1024;
+    cluster.keeping.snapshot_bytes = 2_100_000;
+    cluster.start(0).await;
+    cluster.served(0).await;
+    for count in 0..110 {
+        if count == 100 {
+            take_room(&cluster.places[0].disk);
+        }
+        cluster.publish(0, 20_000).await;
+    }
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_that_found_no_room_is_written_once_its_shard_is_smaller() {
+    for is_quota in [false, true] {
+        let cluster = with_a_snapshot_too_large(0, |disk| match is_quota {
+            true => disk.set_quota(Some(LITTLE_ROOM)),
+            false => disk.fill(LITTLE_ROOM),
+        });
+        let cluster = cluster.await;
+        tokio::time::sleep(Duration::from_secs(300)).await;
+        assert!(cluster.snapshots(0).is_empty());
+        for _ in 0..100 {
+            cluster.publish(0, 1).await;
+        }
+        tokio::time::sleep(Duration::from_secs(20)).await;
+        assert_eq!(cluster.snapshots(0).len(), 1, "quota: {is_quota}");
+        cluster.assert_nobody_ended();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_is_not_begun_until_it_fits() {
+    let cluster = with_a_snapshot_too_large(u64::MAX, |disk| disk.fill(LITTLE_ROOM)).await;
+    let disk = &cluster.places[0].disk;
+    // A snapshot takes each MiB that it has written out of the cache.
+    let before = disk.uncached();
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!(disk.uncached(), before);
+    // Room for it, though the disk counts as full with all that others have there.
+    disk.set_capacity(1 << 40);
+    fill(disk, 2_200_000);
+    tokio::time::sleep(Duration::from_secs(20)).await;
+    assert_eq!(cluster.snapshots(0).len(), 1);
+    assert!(disk.uncached() > before);
     cluster.assert_nobody_ended();
 }

@@ -45,7 +45,13 @@ impl StoreBuilder<Types, GroupLog, GroupState, Wal> for Builder {
     async fn build(&self) -> Result<Built, StorageError<Types>> {
         let (wal, log, snapshots) = empty();
         let machine = Arc::new(MetaMachine::default());
-        let state = GroupState::new(GROUP, machine, snapshots, Arc::new(InlineSpawn));
+        let state = GroupState::new(
+            GROUP,
+            machine,
+            snapshots,
+            Arc::default(),
+            Arc::new(InlineSpawn),
+        );
         Ok((wal, log, state))
     }
 }
@@ -107,7 +113,13 @@ async fn a_log_gives_way_to_a_snapshot_that_speaks_against_it() {
         // Whoever was told of the entries that are gone must not take this disk for an old copy.
         let furthest = log.furthest().expect("reads");
         assert_eq!(furthest, Some(at.max(place(2, last))));
-        let mut state = GroupState::new(GROUP, machine, snapshots, Arc::new(InlineSpawn));
+        let mut state = GroupState::new(
+            GROUP,
+            machine,
+            snapshots,
+            Arc::default(),
+            Arc::new(InlineSpawn),
+        );
         let mut helper = StorageHelper::new(&mut log, &mut state).with_id(1);
         let found = Box::pin(Runtime::within(1, helper.get_initial_state())).await;
         found.expect("Raft begins");

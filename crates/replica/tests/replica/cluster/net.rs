@@ -38,6 +38,8 @@ struct State {
     is_buffered: bool,
     /// How much later the answers on such streams arrive.
     answers_late: Duration,
+    /// On whose streams, and to whom, answers stand still.
+    held: BTreeSet<(String, String)>,
     /// Questions so far, by whom they were for.
     asked: BTreeMap<String, u64>,
     /// Snapshots on their way or gone so far, by whom they were for.
@@ -109,6 +111,24 @@ impl Net {
     /// The answers on [such streams](Self::buffer) arrive so much later from now on, as behind publishes on a full line.
     pub(crate) fn queue_answers(&self, time: Duration) {
         self.state().answers_late = time;
+    }
+
+    /// The next answer on each stream of `from` to `to` stands still just before it arrives, or goes on.
+    pub(crate) fn hold_answers(&self, from: &str, to: &str, holds: bool) {
+        let way = (from.into(), to.into());
+        match holds {
+            true => self.state().held.insert(way),
+            false => self.state().held.remove(&way),
+        };
+        self.changed.notify_waiters();
+    }
+
+    /// `answer`, once those of its `way` are not held.
+    async fn released<T>(self: Arc<Self>, way: (String, String), answer: T) -> T {
+        while self.state().held.contains(&way) {
+            self.changed.notified().await;
+        }
+        answer
     }
 
     /// Each large message on a stream to `to` takes so long from now on, one after the other.
@@ -277,7 +297,10 @@ impl Peers for Cable {
             }
             let (way, end) = (Arc::clone(&self.net), to.clone());
             let down = down.inspect(move |_| way.note(lane, &end, true)).boxed();
-            Ok(breaking(down, net, own, to))
+            let down = breaking(down, Arc::clone(&net), own.clone(), to.clone());
+            let way = (own, to);
+            let released = move |answer| Arc::clone(&net).released(way.clone(), answer);
+            Ok(down.then(released).boxed())
         })
     }
 

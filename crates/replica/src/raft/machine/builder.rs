@@ -1,0 +1,147 @@
+//! Writes a group's own snapshots.
+//!
+//! Invariant: one that finds no room ends nothing and keeps nothing. The next try is of the state as it is then, which may be smaller.
+
+use std::{
+    io,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicU32, Ordering},
+    },
+};
+
+use halley_env::{Spawn, is_full};
+use halley_store::{GroupId, SnapshotFile, Snapshots};
+use openraft::{RaftSnapshotBuilder, storage::Snapshot, type_config::TypeConfigExt as _};
+
+use super::{Frozen, GroupState, RaftSnapshot, SnapshotData, unhurried};
+use crate::{
+    limits,
+    raft::{
+        SnapshotMeta, Types,
+        message::{self, SnapshotForm},
+    },
+};
+
+/// The room for one group's snapshots.
+#[derive(Debug, Default)]
+pub(crate) struct SnapshotRoom {
+    /// Bytes that a large snapshot leaves free.
+    for_log: u64,
+    /// Tries without room since the last snapshot that was written.
+    failures: AtomicU32,
+}
+
+impl SnapshotRoom {
+    pub(crate) fn leaving(for_log: u64) -> Self {
+        Self {
+            for_log,
+            ..Self::default()
+        }
+    }
+
+    /// Whether the last try found none.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.failures.load(Ordering::Relaxed) > 0
+    }
+
+    /// Counts the bytes of a snapshot that may not fit into `free`, without writing them.
+    fn check(&self, frozen: &dyn Frozen, free: u64) -> io::Result<()> {
+        if !self.is_awaited() && 2 * frozen.estimated_bytes() <= free {
+            return Ok(());
+        }
+        let mut bytes = 0;
+        frozen.write(&mut |piece| {
+            bytes += piece.len() as u64;
+            Ok(())
+        })?;
+        // A small one leaves the log less: it may be what frees the old files of the log.
+        let needed = bytes + self.for_log.min(bytes);
+        if needed <= free {
+            return Ok(());
+        }
+        let why = format!("{needed} bytes are needed, and {free} are free");
+        Err(io::Error::new(io::ErrorKind::StorageFull, why))
+    }
+}
+
+/// Writes one frozen state.
+pub(crate) struct Builder {
+    group: GroupId,
+    frozen: Option<Box<dyn Frozen>>,
+    snapshots: Snapshots,
+    spawn: Arc<dyn Spawn>,
+    /// Dead once the group has ended.
+    wanted: Weak<()>,
+    room: Arc<SnapshotRoom>,
+    meta: SnapshotMeta,
+}
+
+impl Builder {
+    pub(super) fn of(state: &GroupState) -> Self {
+        Self {
+            group: state.group,
+            frozen: Some(state.machine.freeze()),
+            snapshots: state.snapshots.clone(),
+            spawn: Arc::clone(&state.spawn),
+            wanted: Arc::downgrade(&state.wanted),
+            room: Arc::clone(&state.room),
+            meta: SnapshotMeta {
+                last_log_id: state.applied,
+                last_membership: state.membership.clone(),
+            },
+        }
+    }
+
+    async fn write(&self, frozen: Box<dyn Frozen>) -> io::Result<SnapshotFile> {
+        let head = message::encode(&SnapshotForm::from(&self.meta));
+        let index = self.meta.last_log_id.map_or(0, |last| last.index);
+        let (group, snapshots) = (self.group, self.snapshots.clone());
+        let wanted = self.wanted.clone();
+        let room = Arc::clone(&self.room);
+        // Old states are freed there too, away from the tasks.
+        unhurried(self.spawn.as_ref(), move || {
+            if let Ok(free) = snapshots.free_bytes() {
+                room.check(frozen.as_ref(), free)?;
+            }
+            let mut writer = snapshots.create(group, index, head)?.unhurried();
+            frozen.write(&mut |piece| match wanted.strong_count() {
+                0 => Err(io::Error::other("the group has ended")),
+                _ => writer.write(piece),
+            })?;
+            writer.finish()
+        })
+        .await
+    }
+}
+
+impl RaftSnapshotBuilder<Types> for Builder {
+    type SnapshotData = SnapshotData;
+
+    async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
+        let frozen = self.frozen.take();
+        let frozen = frozen.ok_or_else(|| io::Error::other("a builder builds once"))?;
+        match self.write(frozen).await {
+            Ok(file) => {
+                self.room.failures.store(0, Ordering::Relaxed);
+                metrics::counter!("halley_replica_snapshots_written_total").increment(1);
+                Ok(Snapshot {
+                    meta: self.meta.clone(),
+                    snapshot: Some(file),
+                })
+            }
+            Err(error) if is_full(&error) && self.wanted.strong_count() > 0 => {
+                tracing::warn!(%error, group = self.group.0, "a snapshot waits for room");
+                let before = self.room.failures.fetch_add(1, Ordering::Relaxed);
+                let pause = limits::SNAPSHOT_AGAIN * 2_u32.saturating_pow(before);
+                Types::sleep(pause.min(limits::SNAPSHOT_AGAIN_MAX)).await;
+                // An error would end Raft. A snapshot that is no newer than the one it has, it ignores.
+                Ok(Snapshot {
+                    meta: SnapshotMeta::default(),
+                    snapshot: None,
+                })
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
