@@ -16,7 +16,7 @@ use halley_shard::{Cursor, Revision, ShardId};
 use tokio::task::{JoinHandle, LocalSet};
 
 use crate::{
-    agreement,
+    agreement, deposing,
     edges::Edge,
     losses::Losses,
     net::Net,
@@ -61,8 +61,10 @@ pub(crate) struct Broker {
     pub(crate) over: Cell<bool>,
     /// Some replica's calendar is wrong.
     pub(crate) stepped: Cell<bool>,
-    /// A replica is away, to be sent a snapshot when it is back.
+    /// A fault keeps one replica away, and needs the others as a majority.
     pub(crate) away: Cell<bool>,
+    /// The value that a fault publishes next.
+    pub(crate) fault_value: Cell<u64>,
     pub(crate) silence: Silence,
     /// The highest revision of each shard that was acknowledged.
     acknowledged: RefCell<BTreeMap<ShardId, Revision>>,
@@ -198,6 +200,7 @@ impl Broker {
             over: Cell::new(false),
             stepped: Cell::new(false),
             away: Cell::new(false),
+            fault_value: Cell::new(deposing::VALUES_FROM),
             silence: Silence::default(),
             acknowledged: RefCell::default(),
             faults: RefCell::default(),

@@ -26,11 +26,14 @@ async fn strike_follower(broker: &Broker, rng: &SeededRng, name: &'static str, a
         return broker.struck_by(name, "no leader".to_owned(), None);
     };
     let replicas = broker.nodes.len();
-    let node = &broker.nodes[(leader.place + 1 + rng.place(replicas - 1)) % replicas];
+    let place = (leader.place + 1 + rng.place(replicas - 1)) % replicas;
+    let node = &broker.nodes[place];
     let mut missed = 0;
     for _ in 0..rng.between(1, 3) {
-        // So that entries are under way when it stops.
-        decide(broker, rng, &leader, rng.millis(10, 300)).await;
+        // So that entries are under way when it stops: only for those does the leader miss an answer.
+        broker.net.cut(leader.place, place);
+        decide(broker, rng, &leader, rng.millis(10, 100)).await;
+        broker.net.heal(leader.place, place);
         if let Some(process) = node.process()
             && process.stops()
         {

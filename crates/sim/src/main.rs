@@ -12,6 +12,7 @@
 
 mod agreement;
 mod broker;
+mod deposing;
 mod edges;
 mod entries;
 mod lagging;

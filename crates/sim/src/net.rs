@@ -4,6 +4,8 @@
 //! Invariant: a stream's messages arrive in order and without a hole, or it ends; what a node that has gone was about
 //! to say is never heard.
 
+mod dropped;
+
 use std::{
     collections::BTreeMap,
     pin::pin,
@@ -330,6 +332,19 @@ impl Cable {
         }))
     }
 
+    /// Completes once `to` has got a message that is sent when this is first polled, or has lost the connection.
+    fn noticed(&self, to: usize, there: &There) -> BoxFuture<'static, ()> {
+        let (net, own, line) = (Arc::clone(&self.net), self.own, there.line);
+        Box::pin(there.process.does(async move {
+            let arrival = Instant::now() + net.delay(own, to);
+            tokio::select! {
+                biased;
+                () = net.broken(own, to, line) => {}
+                _ = Arc::clone(&net).carried(own, to, arrival, Bytes::new()) => {}
+            }
+        }))
+    }
+
     /// The question arrives once more, later; nobody hears the answer.
     fn repeat(&self, to: usize, there: &Arc<There>, question: Bytes) {
         let (net, there, own) = (Arc::clone(&self.net), Arc::clone(there), self.own);
@@ -417,6 +432,7 @@ impl Peers for Cable {
             let opening = async { there.answering.open(lane, up) };
             let down = there.process.does(opening).await;
             let down = there.process.makes(down).boxed();
+            let down = dropped::served_until(down, self.noticed(to, &there));
             Ok(self.net.carry(to, self.own, there.line, down))
         })
     }

@@ -10,7 +10,7 @@ use halley_env::Rng as _;
 use halley_log::{LogError, PublishError};
 use halley_shard::{ChannelName, Content, IdempotencyKey, Publication, Published, Refusal};
 
-use crate::{broker::Broker, seeded::SeededRng};
+use crate::{broker::Broker, node::Role, seeded::SeededRng};
 
 const DEADLINE: Duration = Duration::from_secs(5);
 
@@ -85,44 +85,12 @@ pub(crate) async fn publish(
     value: u64,
     key: Option<String>,
 ) -> Result<Option<u64>, String> {
-    let content = Content {
-        content_type: "application/json".to_owned(),
-        data: Bytes::from(value.to_string()),
-        ..Content::default()
-    };
-    let key = key.map(|key| IdempotencyKey {
-        scope: String::new(),
-        key,
-    });
-    let publication = Publication {
-        channel: channel.clone(),
-        content,
-        key: key.clone(),
-    };
     loop {
         let Some(role) = broker.pick(rng) else {
             tokio::time::sleep(rng.millis(50, 500)).await;
             continue;
         };
-        let recorder = &broker.recorder;
-        let attempt = recorder.publishes(value, channel, role.node, key.is_some());
-        // A few addresses that publish by every node.
-        let client = IpAddr::from([203, 0, 113, (value % 5) as u8]).into();
-        let publications = vec![publication.clone()];
-        let publishing = role.publisher.publish_from(client, publications, DEADLINE);
-        let publishing = role.process.does(publishing);
-        let result = tokio::select! {
-            biased;
-            () = role.process.gone() => Some(Err(PublishError::Log(LogError::UnknownOutcome))),
-            mut results = publishing => results.pop(),
-        };
-        let result = result.map(|result| {
-            result.map(|(published, cursor)| {
-                broker.acknowledges(&cursor);
-                published
-            })
-        });
-        recorder.published(attempt, outcome(result.as_ref()));
+        let result = attempt(broker, &role, channel, value, key.clone()).await;
         let who = format_args!("pub");
         match result {
             Some(Ok(published)) => {
@@ -145,6 +113,50 @@ pub(crate) async fn publish(
             None => return Err("a publish without a result".to_owned()),
         }
     }
+}
+
+/// Publishes one value once, and records that.
+pub(crate) async fn attempt(
+    broker: &Broker,
+    role: &Role,
+    channel: &ChannelName,
+    value: u64,
+    key: Option<String>,
+) -> Option<Result<Published, PublishError>> {
+    let content = Content {
+        content_type: "application/json".to_owned(),
+        data: Bytes::from(value.to_string()),
+        ..Content::default()
+    };
+    let key = key.map(|key| IdempotencyKey {
+        scope: String::new(),
+        key,
+    });
+    let publication = Publication {
+        channel: channel.clone(),
+        content,
+        key: key.clone(),
+    };
+    let recorder = &broker.recorder;
+    let attempt = recorder.publishes(value, channel, role.node, key.is_some());
+    // A few addresses that publish by every node.
+    let client = IpAddr::from([203, 0, 113, (value % 5) as u8]).into();
+    let publications = vec![publication];
+    let publishing = role.publisher.publish_from(client, publications, DEADLINE);
+    let publishing = role.process.does(publishing);
+    let result = tokio::select! {
+        biased;
+        () = role.process.gone() => Some(Err(PublishError::Log(LogError::UnknownOutcome))),
+        mut results = publishing => results.pop(),
+    };
+    let result = result.map(|result| {
+        result.map(|(published, cursor)| {
+            broker.acknowledges(&cursor);
+            published
+        })
+    });
+    recorder.published(attempt, outcome(result.as_ref()));
+    result
 }
 
 /// What the checker is told of a result.

@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 
 use crate::{
     broker::Broker,
-    lagging,
+    deposing, lagging,
     losses::{self, Loss},
     receiving,
     seeded::SeededRng,
@@ -53,6 +53,8 @@ pub(crate) enum Fault {
     Isolate,
     /// A leader reaches nobody, and who takes part in the election loses power right then.
     Vote,
+    /// A leader gets its last answers when another one has been elected.
+    Depose,
     /// What one replica tells another takes long.
     Slow,
     /// The connections between two replicas break.
@@ -86,6 +88,7 @@ pub(crate) const FAULTS: &[(Fault, &str)] = &[
     (Fault::Bridge, "bridge"),
     (Fault::Isolate, "isolate"),
     (Fault::Vote, "vote"),
+    (Fault::Depose, "depose"),
     (Fault::Slow, "slow"),
     (Fault::Break, "break"),
     (Fault::Edge, "edge"),
@@ -127,8 +130,8 @@ fn chosen(broker: &Broker, rng: &SeededRng) -> Option<(Fault, &'static str)> {
     // What needs others, and the calendar, which alone is a majority.
     let alone = |fault| {
         use Fault::{
-            Break, Bridge, Clock, Cut, Flip, Install, Isolate, Lag, Old, OneWay, Slow, Split, Vote,
-            Wipe,
+            Break, Bridge, Clock, Cut, Depose, Flip, Install, Isolate, Lag, Old, OneWay, Slow,
+            Split, Vote, Wipe,
         };
         matches!(
             fault,
@@ -139,6 +142,7 @@ fn chosen(broker: &Broker, rng: &SeededRng) -> Option<(Fault, &'static str)> {
                 | Bridge
                 | Isolate
                 | Vote
+                | Depose
                 | Wipe
                 | Old
                 | Flip
@@ -192,6 +196,7 @@ async fn strike(
             strikes::part(&broker, &rng, name, fault, (a, b)).await;
         }
         Fault::Vote => strikes::strike_voter(&broker, &rng, name, a).await,
+        Fault::Depose => deposing::strike(&broker, &rng, name, a).await,
         Fault::Slow => strikes::slow_way(&broker, &rng, name, (a, b)).await,
         Fault::Break => strikes::break_way(&broker, name, (a, b)).await,
         Fault::Edge => {

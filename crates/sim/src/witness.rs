@@ -6,6 +6,7 @@
 use std::{rc::Rc, time::Duration};
 
 use halley_env::Rng as _;
+use halley_shard::ShardId;
 
 use crate::{
     broker::Broker, lineage::WRITTEN_WITHIN, node::Role, publishers, readers, seeded::SeededRng,
@@ -27,24 +28,29 @@ pub(crate) async fn barriers(broker: Rc<Broker>) -> Result<(), String> {
         tokio::time::sleep(rng.millis(20, 300)).await;
         let shards: Vec<_> = broker.plan.shards.ids().collect();
         let shard = shards[rng.place(shards.len())];
-        let node = &broker.nodes[rng.place(broker.nodes.len())];
-        let Some(role) = node.role() else { continue };
-        let due = broker.acknowledged(shard);
-        let answer = tokio::select! {
-            biased;
-            () = role.process.gone() => continue,
-            answer = role.process.does(role.hub.log().barrier(shard, PATIENCE)) => answer,
-        };
-        if let Ok(head) = answer
-            && head < due
-        {
-            broker.recorder.breach(format!(
-                "{node:?} calls {head:?} the head of shard {}; {due:?} was acknowledged before",
-                shard.get()
-            ));
-        }
+        barrier(&broker, rng.place(broker.nodes.len()), shard).await;
     }
     Ok(())
+}
+
+/// Asks one replica once.
+pub(crate) async fn barrier(broker: &Broker, index: usize, shard: ShardId) {
+    let node = &broker.nodes[index];
+    let Some(role) = node.role() else { return };
+    let due = broker.acknowledged(shard);
+    let answer = tokio::select! {
+        biased;
+        () = role.process.gone() => return,
+        answer = role.process.does(role.hub.log().barrier(shard, PATIENCE)) => answer,
+    };
+    if let Ok(head) = answer
+        && head < due
+    {
+        broker.recorder.breach(format!(
+            "{node:?} calls {head:?} the head of shard {}; {due:?} was acknowledged before",
+            shard.get()
+        ));
+    }
 }
 
 /// Looks at a node's terms: on one disk they never go back, over whatever starts.

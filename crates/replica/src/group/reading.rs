@@ -25,6 +25,10 @@ impl Group {
             }
             Err(_) => return Err(Unanswered::Elsewhere(None)),
         };
+        // Planted: see docs/internals/planted-bugs.md.
+        if cfg!(halley_bug = "old_answer_confirms_read") {
+            return Ok(());
+        }
         // Raft may have counted an answer that is too old.
         let (reads, me) = (ReadMark { term, count }, self.ground.me);
         let left = ends.saturating_sub(self.clock().monotonic());
