@@ -17,6 +17,9 @@ pub(crate) const RETURN_WITHIN_MIN: Duration = Duration::from_millis(1);
 pub(crate) const RETURN_WITHIN_MAX: Duration = Duration::from_millis(2);
 /// Bytes packed into one entry, unless one command alone is larger.
 pub(crate) const PACK_BYTES_MAX: usize = 256 * 1024;
+/// How long a packet may wait at its leader. Clients send a publish again until a minute before it is forgotten; a copy that was
+/// proposed after that would be stored once more.
+pub(crate) const PACKET_WAITS_MAX: Duration = Duration::from_secs(30);
 /// Entries of one shard proposed and not yet answered.
 pub(crate) const IN_FLIGHT_MAX: usize = 4;
 /// How long a follower may be told later what is committed, so that it goes with the next entry. A spare follower's entries

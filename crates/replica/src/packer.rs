@@ -51,6 +51,7 @@ pub(crate) struct Packer {
     queue: Mutex<Queue>,
     filled: Notify,
     more: Arc<AtomicBool>,
+    clock: Arc<dyn Clock>,
 }
 
 #[derive(Default)]
@@ -81,6 +82,12 @@ impl Queue {
         self.packable -= packet.size.bytes;
     }
 
+    /// The same of one that will not be proposed.
+    fn give_back(&mut self, packet: &Packet) {
+        self.leave(packet);
+        self.bytes = self.bytes.saturating_sub(packet.cost());
+    }
+
     /// Whether another entry should be proposed now.
     fn is_worth_an_entry(&mut self) -> bool {
         let many = self.publishes >= limits::PACK_PUBLISHES_WORTH;
@@ -95,6 +102,8 @@ impl Queue {
 struct Waiting {
     /// Rises with every packet.
     number: u64,
+    /// It is not proposed after this, on the monotonic clock.
+    ends: Duration,
     packet: Packet,
     answer: oneshot::Sender<Outcome>,
 }
@@ -114,11 +123,12 @@ impl fmt::Debug for Packer {
 
 impl Packer {
     /// An empty one. `more` says from now on whether another entry is about to be proposed.
-    pub(crate) fn new(more: Arc<AtomicBool>) -> Arc<Self> {
+    pub(crate) fn new(more: Arc<AtomicBool>, clock: Arc<dyn Clock>) -> Arc<Self> {
         Arc::new(Self {
             queue: Mutex::default(),
             filled: Notify::new(),
             more,
+            clock,
         })
     }
 
@@ -160,6 +170,7 @@ impl Packer {
         queue.packable += packet.size.bytes;
         queue.waiting.push_back(Waiting {
             number,
+            ends: self.clock.monotonic() + limits::PACKET_WAITS_MAX,
             packet,
             answer,
         });
@@ -185,8 +196,7 @@ impl Packer {
         let Some(waiting) = found.ok().and_then(|place| queue.waiting.remove(place)) else {
             return false;
         };
-        queue.leave(&waiting.packet);
-        queue.bytes = queue.bytes.saturating_sub(waiting.packet.cost());
+        queue.give_back(&waiting.packet);
         self.tell_more(&queue);
         true
     }
@@ -218,6 +228,13 @@ impl Packer {
     /// The next packets that fit one entry, which is in flight from now on; empty when none should be proposed.
     fn take(&self) -> Vec<Waiting> {
         let mut queue = self.queue();
+        let is_late = |oldest: &mut Waiting| oldest.ends < self.clock.monotonic();
+        while let Some(late) = queue.waiting.pop_front_if(is_late) {
+            queue.give_back(&late.packet);
+            self.tell_more(&queue);
+            // Whoever still has time for it sends it again.
+            late.end(Outcome::Unanswered(Unanswered::Elsewhere(None)));
+        }
         if !queue.is_worth_an_entry() {
             return Vec::new();
         }
@@ -252,28 +269,27 @@ impl Packer {
     }
 
     /// Waits until another entry may be worth it; the last one was `proposed` then.
-    async fn wait(&self, clock: &dyn Clock, proposed: Duration) {
+    async fn wait(&self, proposed: Duration) {
         if !self.queue().returning.are_awaited() {
             return self.filled.notified().await;
         }
-        let within = returning::within(clock.monotonic().saturating_sub(proposed));
+        let within = returning::within(self.clock.monotonic().saturating_sub(proposed));
         tokio::select! {
             biased;
             () = self.filled.notified() => {}
-            () = clock.sleep(within) => self.queue().returning.stay_away(),
+            () = self.clock.sleep(within) => self.queue().returning.stay_away(),
         }
     }
 
     /// Proposes what is pushed, for as long as it is polled.
     pub(crate) async fn run(self: Arc<Self>, group: Arc<Group>, time: ShardTime) {
         let failed = metrics::counter!("halley_raft_proposals_failed_total", "group" => group.name().to_owned());
-        let clock = Arc::clone(group.clock());
-        let mut proposed = clock.monotonic();
+        let mut proposed = self.clock.monotonic();
         loop {
             group.ready_for_entry().await;
             let packed = self.take();
             if packed.is_empty() {
-                self.wait(clock.as_ref(), proposed).await;
+                self.wait(proposed).await;
                 continue;
             }
             let flying = Flying {
@@ -283,7 +299,7 @@ impl Packer {
                 packer: Arc::clone(&self),
                 failed: failed.clone(),
             };
-            proposed = clock.monotonic();
+            proposed = self.clock.monotonic();
             propose(flying, &group, &time).await;
             self.tell_more(&self.queue());
         }
@@ -357,115 +373,4 @@ impl Drop for Flying {
 }
 
 #[cfg(test)]
-mod tests {
-    use halley_shard::{ChannelName, Content, Origin, ProducerId, Publication, Stamp};
-
-    use super::*;
-
-    fn tick() -> Packet {
-        Packet::of(codec::encode_command(&Command::Tick))
-    }
-
-    /// What goes beside so many entries in flight.
-    fn take(packer: &Packer, flying: usize) -> Vec<Waiting> {
-        packer.queue().flying = flying;
-        packer.take()
-    }
-
-    #[test]
-    fn small_ones_go_together_and_many_do_not_wait() {
-        let packer = Packer::new(Arc::default());
-        let take = |flying| take(&packer, flying);
-        let push = |count: usize| {
-            for _ in 0..count {
-                packer.push_own(&Command::Tick);
-            }
-        };
-        push(1);
-        assert_eq!(take(0).len(), 1, "at once where none is in flight");
-        push(limits::PACK_PUBLISHES_WORTH - 1);
-        assert!(take(1).is_empty(), "what is in flight is waited for");
-        push(1);
-        let worth = limits::PACK_PUBLISHES_WORTH;
-        assert_eq!(take(1).len(), worth, "unless many wait");
-        push(limits::PACK_PUBLISHES_MAX + 3);
-        assert!(take(limits::IN_FLIGHT_MAX).is_empty());
-        assert_eq!(take(1).len(), limits::PACK_PUBLISHES_MAX);
-        assert!(take(1).is_empty());
-        assert_eq!(take(0).len(), 3);
-        assert!(take(0).is_empty());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn publishers_have_longer_to_come_back_where_entries_are_slow() {
-        let clock = halley_env::SystemClock::new();
-        for (entry_ms, waited_ms) in [(0, 1), (1, 2), (50, 2)] {
-            let packer = Packer::new(Arc::default());
-            let proposed = clock.monotonic();
-            tokio::time::advance(Duration::from_millis(entry_ms)).await;
-            packer.queue().returning.answered(16, 0);
-            packer.push_own(&Command::Tick);
-            assert!(packer.take().is_empty());
-            packer.wait(&clock, proposed).await;
-            let both = Duration::from_millis(entry_ms + waited_ms);
-            assert_eq!(clock.monotonic(), proposed + both);
-            assert_eq!(packer.take().len(), 1);
-        }
-    }
-
-    #[test]
-    fn what_is_not_on_its_way_can_be_withdrawn() {
-        let packer = Packer::new(Arc::default());
-        let push = || packer.push(tick()).expect("room");
-        let (first, _) = push();
-        assert_eq!(take(&packer, 0).len(), 1);
-        let (second, _) = push();
-        let (third, _outcome) = push();
-        assert!(!packer.withdraw(first) && packer.withdraw(second) && !packer.withdraw(second));
-        let taken = take(&packer, 0);
-        assert_eq!(
-            taken.iter().map(|it| it.number).collect::<Vec<_>>(),
-            [third]
-        );
-        packer.land(taken[0].packet.cost() * 2, 0);
-        let queue = packer.queue();
-        assert_eq!((queue.bytes, queue.publishes, queue.packable), (0, 0, 0));
-    }
-
-    #[test]
-    fn who_finds_no_room_may_try_again_at_once() {
-        let packer = Packer::new(Arc::default());
-        packer.queue().bytes = limits::PROPOSALS_BYTES_MAX;
-        let refused = packer.push(tick());
-        assert!(refused.is_err_and(|error| error.is_of_the_moment()));
-    }
-
-    #[test]
-    fn large_ones_do_not_wait_for_others() {
-        let packer = Packer::new(Arc::default());
-        let stamp = Stamp {
-            producer: ProducerId([1; 16]),
-            sequence: 1,
-            previous: None,
-            origin: Origin::Client { submission: 1 },
-        };
-        let publication = Publication {
-            channel: ChannelName::parse("/a").expect("a name"),
-            content: Content {
-                content_type: "text/plain".into(),
-                data: vec![b'x'; limits::PACK_BYTES_MAX / 4].into(),
-                ..Content::default()
-            },
-            key: None,
-        };
-        let command = codec::encode_command(&Command::Publish {
-            stamp,
-            publications: vec![publication],
-        });
-        let push = || drop(packer.push(Packet::of(command.clone())));
-        (0..3).for_each(|_| push());
-        assert!(take(&packer, 1).is_empty());
-        push();
-        assert_eq!(take(&packer, 1).len(), 3, "as many as fit one entry");
-    }
-}
+mod tests;

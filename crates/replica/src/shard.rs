@@ -139,7 +139,7 @@ impl Shard {
         ));
         let name = format!("shard {}", id.get());
         let more = Arc::default();
-        let packer = Packer::new(Arc::clone(&more));
+        let packer = Packer::new(Arc::clone(&more), Arc::clone(&env.clock));
         let group = Group::start(group_of(id), name, machine, more, ground).await?;
         let packing = Arc::clone(&packer).run(Arc::clone(&group), time);
         let packing = Runtime::within(env.rng.next_u64(), packing);

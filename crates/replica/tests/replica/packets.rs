@@ -5,7 +5,8 @@ use std::{ops::Range, sync::Arc, time::Duration};
 use bytes::Bytes;
 use halley_log::{LogError, ShardLog};
 use halley_shard::{
-    ChannelName, Content, Origin, ProducerId, Publication, Reply, ShardId, Stamp, codec,
+    ChannelName, Command, Content, IdempotencyKey, Origin, ProducerId, Publication, Reply, ShardId,
+    Stamp, codec,
 };
 
 use crate::cluster::{self, Cluster};
@@ -87,5 +88,46 @@ async fn an_unreadable_command_fails_alone_in_a_message_of_many() {
     let all = tokio::join!(biased; submit(first), submit(unreadable), submit(second));
     assert!(matches!(all.1, Err(LogError::Unreadable(_))), "{all:?}");
     assert_eq!([all.0, all.2].map(offset), [1, 2]);
+    cluster.assert_nobody_ended();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_waits_at_its_leader_does_not_outlast_its_key() {
+    let cluster = Cluster::three(81).await;
+    let (leader, term) = (cluster.leader().await, cluster.term().await);
+    // An entry needs no other node's clock after this one.
+    let tick = codec::encode_command(&Command::Tick);
+    let ticked = cluster.log(leader).submit(SHARD, tick, DEADLINE).await;
+    ticked.expect("it leads");
+    let cut = |a: usize, b: usize| {
+        let [a, b] = [a, b].map(|it| cluster.address((leader + it) % 3));
+        cluster.net.cut(&a, &b);
+        cluster.net.cut(&b, &a);
+    };
+    (0..3).for_each(|it| cut(it, it + 1));
+    let keyed = Publication {
+        channel: ChannelName::parse("/a").expect("a name"),
+        content: Content::default(),
+        key: Some(IdempotencyKey {
+            scope: String::new(),
+            key: "k".into(),
+        }),
+    };
+    // The first is proposed, and the second waits behind it. Their client goes away.
+    for _ in 0..2 {
+        let publisher = cluster.publisher(leader);
+        let publishing = publisher.publish(vec![keyed.clone()], DEADLINE);
+        let given_up = tokio::time::timeout(Duration::from_millis(50), publishing).await;
+        assert!(given_up.is_err(), "{given_up:?}");
+    }
+    tokio::time::sleep(Duration::from_secs(601)).await;
+    cluster.net.heal();
+    // So that the followers elect nobody.
+    cut(1, 2);
+    let head = cluster.log(leader).barrier(SHARD, DEADLINE).await;
+    head.expect("it has its majority again");
+    assert_eq!(cluster.term().await, term);
+    cluster.served(leader).await;
+    assert_eq!(cluster.publish(leader, 1).await, 2);
     cluster.assert_nobody_ended();
 }
