@@ -22,7 +22,7 @@ pub(crate) const PAGE_DEFAULT: u32 = 100;
 pub(crate) const PAGE_MAX: u32 = 1_000;
 /// Publishes of one stream that are on their way; then no more are read.
 pub(crate) const STREAM_IN_FLIGHT_MAX: usize = shard_limits::CLIENT_RESULTS_MAX;
-/// Payload bytes of one stream that are on their way; then no more are read.
+/// Bytes of payloads and channel names of one stream that are on their way; then no more are read.
 pub(crate) const STREAM_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Publishes of a stream that go to their shard together, and are answered together: its client goes on while the others are stored.
 pub(crate) const STREAM_PACKET_MAX: usize = 128;

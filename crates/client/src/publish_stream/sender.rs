@@ -26,7 +26,7 @@ use crate::{
 const END_WITHIN: Duration = Duration::from_secs(1);
 /// Publishes on their way, at most: a shard remembers so many numbers of a stream.
 const IN_FLIGHT_MAX: usize = 1_024;
-/// How often an event with a key of its own is tried that there is no room for: a shard repeats what it said of a number.
+/// How often an event with a key of its own is tried while its shard has no room for another stream.
 const CROWDED_TRIES: u32 = 3;
 /// For how long at least: room comes with time.
 const CROWDED_TIME: Duration = Duration::from_secs(5);
@@ -319,9 +319,12 @@ impl Sender {
             return;
         }
         let outcome = message::outcome(answer.outcome, first.own_key);
-        let is_crowded = |error: &ClientError| first.own_key && is_crowded(error);
-        let has_no_room = outcome.as_ref().is_err_and(is_crowded)
-            && first.has_no_room(self.shared.env.clock.monotonic());
+        let is_full_of = |what| outcome.as_ref().is_err_and(|error| is_full_of(what, error));
+        // A shard repeats that a number's key had no room, even when there is some again.
+        let has_no_room = first.own_key
+            && (is_full_of("idempotency keys")
+                || (is_full_of("publish streams")
+                    && first.has_no_room(self.shared.env.clock.monotonic())));
         if let Err(error) = &outcome
             && !has_no_room
             && (message::is_passing(&outcome) || error.code() == Code::OutOfSequence.as_str())
@@ -427,11 +430,9 @@ impl Sender {
     }
 }
 
-/// Whether a shard remembers too many keys or streams to take another one. There is room again after minutes only.
-fn is_crowded(error: &ClientError) -> bool {
-    let of_shard = ["idempotency keys", "publish streams"];
-    error.code() == Code::Overloaded.as_str()
-        && of_shard.iter().any(|what| error.detail().contains(what))
+/// Whether a shard remembers too many of `what` to take another one. There is room again after minutes only.
+fn is_full_of(what: &str, error: &ClientError) -> bool {
+    error.code() == Code::Overloaded.as_str() && error.detail().contains(what)
 }
 
 /// What an event is told that was late before the first attempt at a link had ended.

@@ -159,10 +159,9 @@ async fn an_event_whose_key_has_no_room_does_not_hold_up_the_others() {
     let keyed = within("room", stream.send(keyed)).await.expect("taken");
     let other = send(&stream, "1").await;
     let told = async { (code(keyed).await, code(other).await) };
-    let told = in_time(&clock, told).await;
+    let told = within("answers while no time passes", told).await;
     assert_eq!((told.0.as_str(), told.1.as_str()), ("overloaded", "ok"));
     assert_eq!(broker.log(), ["1"]);
-    assert!(clock.monotonic() < DEADLINE, "as all others that are late");
 }
 
 #[tokio::test]

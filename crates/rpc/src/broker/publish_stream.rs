@@ -214,6 +214,7 @@ impl Publishing {
             channel,
             answer,
             refused_here,
+            refused_for_good,
         } = answered;
         if let Err(rejection) = &answer {
             self.in_doubt |= !refused_here && comes_again(rejection.code);
@@ -222,7 +223,13 @@ impl Publishing {
             Ok((published, place)) => {
                 Outcome::Result(forms::result(channel.clone(), published, &place))
             }
-            Err(rejection) => Outcome::Error(self.broker.refuser.in_answer()(rejection)),
+            Err(rejection) => {
+                let mut error = self.broker.refuser.in_answer()(rejection);
+                if refused_for_good {
+                    error.retry_ms = 0;
+                }
+                Outcome::Error(error)
+            }
         };
         let outcome = v1::PublishOutcome {
             outcome: Some(outcome),

@@ -2,6 +2,7 @@
 
 use futures_util::stream;
 use halley_log::RemoteLog;
+use halley_shard::{Command, ShardId, Shares, codec};
 use tonic::Streaming;
 
 use super::*;
@@ -207,4 +208,43 @@ async fn a_stream_is_forgotten_early_only_if_its_client_ended_it() {
     assert!(end.expect("a proper end").is_none());
     assert_eq!(remembered(), []);
     node.stop().await;
+}
+
+async fn share(node: &Node, shares: Shares) {
+    for shard in [0, 1].map(ShardId::new) {
+        let command = codec::encode_command(&Command::Share { shares });
+        let shared = node.log.submit(shard, command, Duration::from_secs(10));
+        shared.await.expect("it is applied");
+    }
+}
+
+#[tokio::test]
+async fn a_time_to_wait_is_named_only_where_the_same_number_can_be_stored() {
+    let (mut no_keys, mut no_streams) = (Shares::default(), Shares::default());
+    (no_keys.client_key_bytes_max, no_streams.client_streams_max) = (0, 0);
+    for (shares, passes, expected) in [
+        (no_keys, false, ["1: overloaded", "2: /a 1"]),
+        (no_streams, true, ["1: /a 1", "2: /a 1 again"]),
+    ] {
+        let node = Node::start().await;
+        let mut client = node.client.clone();
+        let keyed = |sequence| v1::PublishRequest {
+            idempotency_key: "k".into(),
+            ..first(numbered("/a", sequence))
+        };
+        share(&node, shares).await;
+        let opened = within("a stream", client.publish_stream(stream::iter([keyed(1)]))).await;
+        let answer = within("an answer", opened.expect("opened").into_inner().message()).await;
+        let outcome = answer
+            .expect("an answer")
+            .and_then(|it| it.outcome?.outcome);
+        let Some(Outcome::Error(error)) = outcome else {
+            panic!("{outcome:?}");
+        };
+        assert_eq!((&*error.code, error.retry_ms > 0), ("overloaded", passes));
+        share(&node, Shares::default()).await;
+        let (told, _) = answers(&mut client, vec![keyed(1), keyed(2)]).await;
+        assert_eq!(told, expected);
+        node.stop().await;
+    }
 }

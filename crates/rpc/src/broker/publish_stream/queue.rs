@@ -35,6 +35,8 @@ pub(super) struct Answered {
     pub(super) answer: Result<(Published, Cursor), Rejection>,
     /// No shard was asked.
     pub(super) refused_here: bool,
+    /// Its shard would never store it under this number.
+    pub(super) refused_for_good: bool,
 }
 
 /// What a shard is asked to store.
@@ -114,7 +116,7 @@ pub(super) struct Queue {
     away: usize,
     /// Nobody is handed on before it is over.
     pause: Option<BoxFuture<'static, ()>>,
-    /// Payload bytes of all.
+    /// Of the payloads and channel names of all.
     bytes: usize,
     pace: Pace,
     spending: Spending,
@@ -159,6 +161,8 @@ impl Queue {
         bytes: usize,
         order: Result<Order, Rejection>,
     ) {
+        // The name is kept for the answer, also one that was refused for its length.
+        let bytes = bytes + channel.len();
         self.bytes += bytes;
         let place = self.first + self.entries.len() as u64;
         let state = match order {
@@ -299,13 +303,15 @@ impl Queue {
         self.doubtful.remove(&self.first);
         self.first += 1;
         self.bytes -= oldest.bytes;
+        let refused_for_good =
+            matches!(&oldest.state, State::Back(_, Err(error)) if is_refused_for_good(error));
         let (answer, refused_here) = match oldest.state {
             State::Back(order, Ok(stored)) => {
                 self.pace.stored();
                 self.settled.insert(order.shard, oldest.sequence);
                 (Ok(stored), false)
             }
-            State::Back(order, Err(error)) if is_refused_for_good(&error) => {
+            State::Back(order, Err(error)) if refused_for_good => {
                 self.settled.insert(order.shard, oldest.sequence);
                 (Err(status::of_publish(&error)), false)
             }
@@ -319,6 +325,7 @@ impl Queue {
             channel: oldest.channel,
             answer,
             refused_here,
+            refused_for_good,
         })
     }
 
@@ -494,10 +501,14 @@ fn refused_for_now(error: &PublishError) -> Option<ForNow> {
 
 /// Whether neither it nor one before it can be stored any more, so that those behind it may go on.
 fn is_refused_for_good(error: &PublishError) -> bool {
-    matches!(
-        error,
-        PublishError::Refused(Refusal::KeyConflict { .. } | Refusal::StaleKey { .. })
-    )
+    match error {
+        PublishError::Refused(Refusal::KeyConflict { .. } | Refusal::StaleKey { .. }) => true,
+        // The shard keeps this as the number's answer, and repeats it when there is room again.
+        PublishError::Refused(Refusal::Overloaded { what, .. }) => {
+            what.contains("idempotency keys")
+        }
+        _ => false,
+    }
 }
 
 async fn over(pause: Option<&mut BoxFuture<'static, ()>>) {

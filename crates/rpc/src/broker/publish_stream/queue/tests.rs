@@ -1,4 +1,4 @@
-//! The time that publishes have while they wait.
+//! The time and the room that publishes have while they wait.
 
 use std::net::IpAddr;
 
@@ -259,4 +259,20 @@ fn no_wait_for_a_quota_has_a_publish_refused_or_stored_twice() {
         Ok(())
     });
     run.expect("every case holds");
+}
+
+#[tokio::test(start_paused = true)]
+async fn names_that_were_refused_take_room_until_they_are_answered() {
+    let node = Node::new(1, &[]).await;
+    let mut queue = node.queue(2, &[]);
+    for sequence in 1..=4 {
+        assert!(queue.has_room());
+        let name = "x".repeat(limits::STREAM_BYTES_MAX / 4);
+        let refused = halley_wire::request::channel(&name).expect_err("it is too long");
+        assert!(refused.detail.len() < 1_000);
+        queue.push(sequence, name, 0, Err(refused));
+    }
+    assert!(!queue.has_room());
+    assert_eq!(queue.next().await.len(), 4);
+    assert_eq!(queue.bytes, 0);
 }
