@@ -18,6 +18,9 @@ use tokio::sync::oneshot;
 use super::held;
 use crate::{group::Ground, limits, raft::machine::away};
 
+/// Entries of one reading, which also holds what other groups have written between them.
+const READ_AT_ONCE: u16 = 256;
+
 /// The copies of one node. Dropping it ends them.
 #[derive(Debug, Default)]
 pub(super) struct Copying {
@@ -70,7 +73,14 @@ impl Copying {
 async fn copy(group: GroupId, ground: &Ground) -> io::Result<()> {
     let wal = ground.wal.clone();
     let most = usize::try_from(limits::COPY_FORWARD_BYTES_MAX).expect("a few MiB");
-    let reading = move || wal.read(group, 0..u64::MAX, most).map(drop);
+    let reading = move || {
+        let state = wal.state(group);
+        let mut starts = (state.first..state.next).step_by(READ_AT_ONCE.into());
+        starts.try_for_each(|at| {
+            wal.read(group, at..at + u64::from(READ_AT_ONCE), most)
+                .map(drop)
+        })
+    };
     away(ground.env.spawn.as_ref(), reading).await?;
     if !ground.brim.load(Ordering::Acquire) {
         let (done, copied) = oneshot::channel();

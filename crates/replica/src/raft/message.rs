@@ -429,6 +429,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_a_follower_in_a_later_term_does_not_accept_its_leader() {
+        let place = LogId::new(LeaderId::new(1, 1), 7);
+        let answers: [StreamAppended; 3] = [
+            Ok(Some(place)),
+            Err(StreamAppendError::Conflict(place)),
+            Err(StreamAppendError::HigherVote(Vote::new(2, 3))),
+        ];
+        let accepted = answers.map(|answer| AppendedForm::from(answer).accepts_leader());
+        assert_eq!(accepted, [true, true, false]);
+    }
+
+    #[test]
     fn entries_and_readers_who_come_are_news_and_readers_who_go_are_not() {
         let answer = |index, is_read| {
             let matched: StreamAppended = Ok(Some(LogId::new(LeaderId::new(1, 1), index)));

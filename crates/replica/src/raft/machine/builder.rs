@@ -145,3 +145,28 @@ impl RaftSnapshotBuilder<Types> for Builder {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    impl Frozen for Vec<u8> {
+        fn estimated_bytes(&self) -> u64 {
+            self.len() as u64
+        }
+
+        fn write(&self, out: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
+            self.chunks(7).try_for_each(out)
+        }
+    }
+
+    #[test]
+    fn a_snapshot_leaves_the_log_a_segment_or_as_much_as_it_takes_itself() {
+        let room = SnapshotRoom::leaving(100);
+        for (bytes, needed) in [(1_000, 1_100), (30, 60)] {
+            let state = vec![0_u8; bytes];
+            assert!(room.check(&state, needed).is_ok());
+            assert!(room.check(&state, needed - 1).is_err_and(|it| is_full(&it)));
+        }
+    }
+}
