@@ -46,8 +46,8 @@ struct State {
     subscribed_since: Vec<String>,
     /// With a backlog: how many of its events each subscription has taken.
     taken: Option<Vec<u64>>,
-    /// Events with a key of their own are refused, each time.
-    is_crowded: bool,
+    /// Events with a key of their own are refused, each time, for want of room for this.
+    full_of: Option<&'static str>,
     /// Kept back, with its producer.
     held: Vec<(String, v1::PublishRequest)>,
     /// Each stream of publishes has a clone.
@@ -134,9 +134,9 @@ impl Broker {
         Some(stream::iter(deliveries.map(sent)).boxed())
     }
 
-    /// Has no room for keys from now on.
-    pub(super) fn crowd(&self) {
-        self.state().is_crowded = true;
+    /// Has no room for `what` from now on.
+    pub(super) fn crowd(&self, what: &'static str) {
+        self.state().full_of = Some(what);
     }
 
     /// How many streams of publishes are open.
@@ -217,10 +217,10 @@ fn refused(code: &str) -> Outcome {
 }
 
 /// As shards say it.
-fn crowded() -> Outcome {
+fn crowded(what: &str) -> Outcome {
     Outcome::Error(v1::Error {
         code: "overloaded".to_owned(),
-        detail: "bytes of idempotency keys: 67108870 of 67108864 in use".to_owned(),
+        detail: format!("{what}: 9 of 8 in use"),
         retry_ms: RETRY_MS,
     })
 }
@@ -304,8 +304,9 @@ impl broker_server::Broker for Broker {
                 .clone();
             assert_eq!(producer.len(), 32, "the first message names the producer");
             let sequence = request.sequence;
+            let full_of = broker.state().full_of;
             // After one that could not be stored, its successors lack their predecessor.
-            let is_crowded = !request.idempotency_key.is_empty() && broker.state().is_crowded;
+            let is_crowded = !request.idempotency_key.is_empty() && full_of.is_some();
             let fate = if broken {
                 Fate::Refused("out_of_sequence")
             } else if is_crowded {
@@ -328,7 +329,7 @@ impl broker_server::Broker for Broker {
                     return None;
                 }
                 Fate::Ended(code) => return Some((Err(status(code)), None)),
-                Fate::Refused(_) if is_crowded => crowded(),
+                Fate::Refused(_) if is_crowded => crowded(full_of.expect("it is crowded")),
                 Fate::Refused(code) => refused(code),
             };
             let outcome = v1::PublishOutcome {

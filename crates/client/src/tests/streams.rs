@@ -149,7 +149,7 @@ async fn what_an_earlier_link_may_have_stored_stays_unknown_when_a_node_takes_no
 #[tokio::test]
 async fn an_event_whose_key_has_no_room_does_not_hold_up_the_others() {
     let (broker, address) = Broker::start(&[]).await;
-    broker.crowd();
+    broker.crowd("bytes of idempotency keys");
     let clock = HeldClock::new();
     let stream = client_at(&clock, &[address]).publish_stream();
     let keyed = Publish {
@@ -162,6 +162,25 @@ async fn an_event_whose_key_has_no_room_does_not_hold_up_the_others() {
     let told = within("answers while no time passes", told).await;
     assert_eq!((told.0.as_str(), told.1.as_str()), ("overloaded", "ok"));
     assert_eq!(broker.log(), ["1"]);
+}
+
+#[tokio::test]
+async fn a_keyed_event_waits_a_while_where_its_stream_has_no_room() {
+    let (broker, address) = Broker::start(&[]).await;
+    broker.crowd("publish streams remembered by the shard");
+    let clock = HeldClock::new();
+    let stream = client_at(&clock, &[address]).publish_stream();
+    let keyed = Publish {
+        key: Some("k".into()),
+        ..Publish::json("/a", "0")
+    };
+    let keyed = within("room", stream.send(keyed)).await.expect("taken");
+    assert_eq!(in_time(&clock, code(keyed)).await, "overloaded");
+    let waited = clock.monotonic();
+    assert!(
+        (Duration::from_secs(5)..DEADLINE).contains(&waited),
+        "{waited:?}"
+    );
 }
 
 #[tokio::test]
