@@ -94,6 +94,15 @@ impl Replica {
         Arc::new(NodeAdmin(Arc::clone(&self.node)))
     }
 
+    /// Each group's name and term here. Unlike a status, it waits for no other node.
+    #[must_use]
+    pub fn terms(&self) -> Vec<(String, u64)> {
+        let groups = self.node.groups().into_iter();
+        groups
+            .map(|group| (group.name().to_owned(), group.told().term))
+            .collect()
+    }
+
     /// What readiness asks of it.
     #[must_use]
     pub fn checks(&self) -> Vec<Check> {

@@ -16,7 +16,7 @@ use halley_shard::{Cursor, Revision, ShardId};
 use tokio::task::{JoinHandle, LocalSet};
 
 use crate::{
-    agreement, deposing,
+    agreement,
     edges::Edge,
     losses::Losses,
     net::Net,
@@ -200,7 +200,7 @@ impl Broker {
             over: Cell::new(false),
             stepped: Cell::new(false),
             away: Cell::new(false),
-            fault_value: Cell::new(deposing::VALUES_FROM),
+            fault_value: Cell::new(publishers::FAULT_VALUES_FROM),
             silence: Silence::default(),
             acknowledged: RefCell::default(),
             faults: RefCell::default(),

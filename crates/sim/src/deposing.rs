@@ -7,13 +7,17 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use halley_env::Rng as _;
-use halley_shard::{ChannelName, ShardId};
+use halley_shard::ShardId;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::{broker::Broker, net::KEEP_ALIVE, publishers, seeded::SeededRng, witness};
+use crate::{
+    broker::Broker,
+    net::KEEP_ALIVE,
+    publishers::{self, for_fault},
+    seeded::SeededRng,
+    witness,
+};
 
-/// Values of the events that this fault publishes: those of no publisher.
-pub(crate) const VALUES_FROM: u64 = 500_000_000;
 /// How long replicas are waited for that other faults have struck.
 const READY_WITHIN: Duration = Duration::from_secs(5);
 /// Between two looks at the replicas, and two publishes at the others.
@@ -40,14 +44,14 @@ async fn strike_leader(broker: &Broker, rng: &SeededRng, name: &'static str, a: 
         return broker.struck_by(name, "no leader".to_owned(), None);
     };
     // The first entry of its term may need the others' clocks.
-    publish(broker, led, &channel).await;
+    for_fault(broker, led, &channel).await;
     let others: Vec<_> = (0..broker.nodes.len()).filter(|it| *it != led).collect();
     let (net, round_ms) = (&broker.net, 20 + 2 * broker.plan.peer_delay_ms);
     let answers_lost = Instant::now() + KEEP_ALIVE;
     let mut publishing = FuturesUnordered::new();
 
     others.iter().for_each(|other| net.cut(*other, led));
-    let unanswered = publish(broker, led, &channel);
+    let unanswered = for_fault(broker, led, &channel);
     let striking = async {
         sleep(rng.millis(round_ms, 400)).await;
         others.iter().for_each(|other| net.cut(led, *other));
@@ -59,7 +63,7 @@ async fn strike_leader(broker: &Broker, rng: &SeededRng, name: &'static str, a: 
                 () = sleep_until(answers_lost) => break false,
                 () = sleep(TRY_EVERY) => {}
             }
-            publishing.push(publish(broker, others[rng.place(others.len())], &channel));
+            publishing.push(for_fault(broker, others[rng.place(others.len())], &channel));
         };
         let asking = async {
             if is_deposed {
@@ -88,14 +92,4 @@ async fn leader(broker: &Broker, asked: usize, shard: ShardId) -> Option<usize> 
     let leader = groups.get(1 + usize::from(shard.get()))?.leader.as_ref()?;
     let mut nodes = broker.nodes.iter();
     nodes.position(|node| format!("{node:?}") == *leader)
-}
-
-/// Publishes once at a replica; whether that was acknowledged.
-async fn publish(broker: &Broker, node: usize, channel: &ChannelName) -> bool {
-    let Some(role) = broker.nodes[node].role() else {
-        return false;
-    };
-    let value = broker.fault_value.replace(broker.fault_value.get() + 1);
-    let result = publishers::attempt(broker, &role, channel, value, None).await;
-    matches!(result, Some(Ok(_)))
 }

@@ -10,7 +10,6 @@ use std::{
 };
 
 use halley_env::{Disk as _, MemoryDisk};
-use halley_log::ClusterStatus;
 use prost::Message;
 use tokio::time::Instant;
 
@@ -28,16 +27,12 @@ const SLOW_MAX: Duration = Duration::from_secs(1);
 /// One replica's disks, one after another.
 #[derive(Debug, Default)]
 pub(crate) struct Lineage {
-    /// How many times another disk, or an empty directory on it, took the place of what was there.
-    number: Cell<u64>,
     /// Directories put aside on it so far.
     aside: Cell<usize>,
     /// It was damaged or put back: that it is put aside is right.
     tainted: Cell<bool>,
     /// Terms seen, by group.
     terms: RefCell<BTreeMap<String, Term>>,
-    /// How often somebody looked at them.
-    looks: Cell<u64>,
     /// How often one was seen to rise.
     rises: Cell<u64>,
     /// When it was last seen to be slow, or about to fail.
@@ -54,23 +49,12 @@ struct Term {
 }
 
 impl Lineage {
-    /// Which of the disks this is.
-    pub(crate) fn number(&self) -> u64 {
-        self.number.get()
-    }
-
-    /// How often somebody looked at the terms.
-    pub(crate) fn looks(&self) -> u64 {
-        self.looks.get()
-    }
-
     /// How often a term was seen to rise.
     pub(crate) fn rises(&self) -> u64 {
         self.rises.get()
     }
 
     fn next(&self) {
-        self.number.set(self.number.get() + 1);
         self.terms.borrow_mut().clear();
     }
 
@@ -101,33 +85,32 @@ impl Lineage {
         self.slow_at.set(Some(Instant::now()));
     }
 
-    /// Notes the terms of a status of this disk's node, whose disk takes what is written at once (`quick`) or not; an error names one that went back.
-    pub(crate) fn terms(&self, status: &ClusterStatus, quick: bool) -> Result<(), String> {
-        self.looks.set(self.looks.get() + 1);
+    /// Notes the terms of this disk's node, whose disk takes what is written at once (`quick`) or not; an error names one that went back.
+    pub(crate) fn terms(&self, seen: &[(String, u64)], quick: bool) -> Result<(), String> {
         let mut terms = self.terms.borrow_mut();
         let now = Instant::now();
         if !quick {
             self.slow_at.set(Some(now));
         }
         let quick = self.slow_at.get().is_none_or(|at| at + SLOW_MAX < now);
-        for group in &status.groups {
-            let known = terms.entry(group.name.clone()).or_insert(Term {
-                seen: group.term,
+        for &(ref group, term) in seen {
+            let known = terms.entry(group.clone()).or_insert(Term {
+                seen: term,
                 since: now,
                 kept: 0,
             });
-            if group.term < known.kept {
+            if term < known.kept {
                 return Err(format!(
-                    "is in term {} of {}, and was in {}",
-                    group.term, group.name, known.kept
+                    "is in term {term} of {group}, and was in {}",
+                    known.kept
                 ));
             }
-            if group.term != known.seen {
-                let risen = known.seen < group.term;
+            if term != known.seen {
+                let risen = known.seen < term;
                 self.rises.set(self.rises.get() + u64::from(risen));
-                (known.seen, known.since) = (group.term, now);
+                (known.seen, known.since) = (term, now);
             } else if quick && known.since + WRITTEN_WITHIN <= now {
-                known.kept = group.term;
+                known.kept = term;
             }
         }
         Ok(())

@@ -182,6 +182,13 @@ impl Node {
         tokio::time::timeout(STATUS_WITHIN, asked).await.ok()?.ok()
     }
 
+    /// Its groups' terms, while it runs and is not stopped.
+    pub(crate) fn terms(&self) -> Option<Vec<(String, u64)>> {
+        let running = self.running.borrow();
+        let running = running.as_ref()?;
+        (!running.role.process.is_stopped()).then(|| running.replica.terms())
+    }
+
     /// An operator replaces `old` by `new` through it, if it runs.
     pub(crate) async fn replace(&self, old: &str, new: &str) {
         let Some((admin, process)) = self.admin() else {

@@ -90,6 +90,10 @@ impl Process {
         count
     }
 
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.stop().stopped
+    }
+
     /// How often it was stopped.
     pub(crate) fn stopped_times(&self) -> u64 {
         self.stop().times

@@ -13,6 +13,8 @@ use halley_shard::{ChannelName, Content, IdempotencyKey, Publication, Published,
 use crate::{broker::Broker, node::Role, seeded::SeededRng};
 
 const DEADLINE: Duration = Duration::from_secs(5);
+/// Values of the events that faults publish: those of no publisher.
+pub(crate) const FAULT_VALUES_FROM: u64 = 500_000_000;
 
 /// Publishes what the plan says; ends once everything has an outcome.
 pub(crate) async fn run(broker: Rc<Broker>, index: u64) -> Result<(), String> {
@@ -115,8 +117,18 @@ pub(crate) async fn publish(
     }
 }
 
+/// Publishes once at a replica, for a fault that needs an entry there; whether that was acknowledged.
+pub(crate) async fn for_fault(broker: &Broker, node: usize, channel: &ChannelName) -> bool {
+    let Some(role) = broker.nodes[node].role() else {
+        return false;
+    };
+    let value = broker.fault_value.replace(broker.fault_value.get() + 1);
+    let result = attempt(broker, &role, channel, value, None).await;
+    matches!(result, Some(Ok(_)))
+}
+
 /// Publishes one value once, and records that.
-pub(crate) async fn attempt(
+async fn attempt(
     broker: &Broker,
     role: &Role,
     channel: &ChannelName,

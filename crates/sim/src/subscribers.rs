@@ -49,14 +49,15 @@ pub(crate) async fn run(broker: Rc<Broker>, index: u64) -> Result<(), String> {
         }
     }
     // Faults are over: everything must come, through whomever, without coming back for it. But whoever waits at an edge
-    // without upstream is sent on after 10 s, and the storm may have had most of them.
+    // without upstream, or at a replica that is cut off, is sent on after 10 s, and the storm may have had most of them.
     let mut excused = open.is_some();
     let mut stay = match open {
         Some(stay) => stay,
         None => life.settle().await?,
     };
     while let Some(end) = life.wait(&mut stay).await? {
-        if end != EndReason::Behind || !std::mem::take(&mut excused) {
+        let has_waited = matches!(end, EndReason::Behind | EndReason::NoLeader);
+        if !has_waited || !std::mem::take(&mut excused) {
             return Err(format!("{} ended in calm: {end:?}", life.name));
         }
         life.leave(stay.session, &mut stay.subscription, End::Ended)?;

@@ -68,30 +68,22 @@ pub(crate) async fn terms(broker: Rc<Broker>, index: usize) -> Result<(), String
             (starts, looks) = (node.starts(), 0);
         }
         looks += 1;
-        look(&broker, index).await;
+        look(&broker, index);
     }
     Ok(())
 }
 
 /// Looks at a node's terms once.
-async fn look(broker: &Broker, index: usize) {
+fn look(broker: &Broker, index: usize) {
     let node = &broker.nodes[index];
-    // An answer may be as old as its question: nothing else may have been heard since.
-    let asked = || (node.lineage.number(), node.starts(), node.lineage.looks());
-    let before = asked();
-    let Some(status) = node.status().await else {
-        return;
-    };
-    if before != asked() {
-        return;
-    }
+    let Some(terms) = node.terms() else { return };
     let quick = !(node.machine.is_slow() || node.fails() || node.suffering());
     let rises = node.lineage.rises();
-    if let Err(why) = node.lineage.terms(&status, quick) {
+    if let Err(why) = node.lineage.terms(&terms, quick) {
         broker.recorder.breach(format!("{node:?} {why}"));
     }
     if rises < node.lineage.rises() {
-        let terms: Vec<_> = status.groups.iter().map(|group| group.term).collect();
+        let terms: Vec<_> = terms.iter().map(|(_, term)| term).collect();
         broker
             .trace
             .say(format_args!("{node:?}"), format_args!("terms {terms:?}"));
@@ -107,10 +99,10 @@ pub(crate) async fn election(broker: &Broker, leader: usize) -> Option<usize> {
         loop {
             tokio::time::sleep(WRITTEN_WITHIN).await;
             for index in others() {
-                look(broker, index).await;
+                look(broker, index);
                 if rises(index) > before[index] {
                     tokio::time::sleep(2 * WRITTEN_WITHIN).await;
-                    look(broker, index).await;
+                    look(broker, index);
                     return index;
                 }
             }

@@ -4,11 +4,13 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use halley_checker::history::{Disk as Lost, Finding};
+use halley_env::Rng as _;
 use tokio::time::Instant;
 
 use super::{FOUND_WITHIN, Losing, led};
-use crate::{node::ROOMY, process::Crash, strikes};
+use crate::{node::ROOMY, process::Crash, publishers, strikes};
 
 /// A start that goes on for this long has been told to the cluster.
 const KNOWN_WITHIN: Duration = Duration::from_secs(3);
@@ -104,6 +106,11 @@ impl Losing {
         for (from, to) in &ways {
             self.broker.net.cut(*from, *to);
         }
+        // Entries that nobody else has, which it could commit with the copy.
+        let channels =
+            [(); 3].map(|()| publishers::channel(self.rng.below(self.broker.plan.channels)));
+        let publish = |channel| publishers::for_fault(&self.broker, led, channel);
+        join_all(channels.iter().map(publish)).await;
         ways
     }
 
