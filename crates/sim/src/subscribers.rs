@@ -55,7 +55,13 @@ pub(crate) async fn run(broker: Rc<Broker>, index: u64) -> Result<(), String> {
         Some(stay) => stay,
         None => life.settle().await?,
     };
-    while let Some(end) = life.wait(&mut stay).await? {
+    loop {
+        let mut end = life.wait(&mut stay).await?;
+        if end.is_none() {
+            end = life.finish(&mut stay).await?;
+        }
+        let Some(end) = end else { return Ok(()) };
+        life.say(&format!("is sent on by node {}: {end:?}", stay.role.node));
         let has_waited = matches!(end, EndReason::Behind | EndReason::NoLeader);
         if !has_waited || !std::mem::take(&mut excused) {
             return Err(format!("{} ended in calm: {end:?}", life.name));
@@ -63,7 +69,6 @@ pub(crate) async fn run(broker: Rc<Broker>, index: u64) -> Result<(), String> {
         life.leave(stay.session, &mut stay.subscription, End::Ended)?;
         stay = life.settle().await?;
     }
-    life.finish(stay).await
 }
 
 /// The channels that any of the plan's subscribers has asked for.

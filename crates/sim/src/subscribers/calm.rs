@@ -26,8 +26,10 @@ pub(crate) async fn late(broker: &Rc<Broker>) -> Result<(), String> {
     for (index, role) in (broker.plan.subscribers..).zip(roles) {
         let mut life = Life::new(Rc::clone(broker), index);
         life.since = Since::Earliest;
-        let stay = life.settle_at(&role).await?;
-        life.finish(stay).await?;
+        let mut stay = life.settle_at(&role).await?;
+        if let Some(end) = life.finish(&mut stay).await? {
+            return Err(format!("{} ended in calm: {end:?}", life.name));
+        }
     }
     Ok(())
 }
@@ -106,19 +108,19 @@ impl Life {
             || !asked.into_iter().any(|interest| interest.matches(channel))
     }
 
-    /// Reads until this copy has reached the log's head and there is nothing more.
-    pub(super) async fn finish(&self, stay: Stay) -> Result<(), String> {
-        let (session, mut subscription) = (stay.session, stay.subscription);
+    /// Reads until this copy has reached the log's head and there is nothing more. Gives why the session ended, if its node ended it.
+    pub(super) async fn finish(&self, stay: &mut Stay) -> Result<Option<EndReason>, String> {
+        let (session, subscription) = (stay.session, &mut stay.subscription);
         let deadline = Instant::now() + Duration::from_secs(60);
         let mut due = None;
         loop {
             let budget = self.budget();
             let taken = match subscription.take(budget) {
                 Ok(taken) => taken,
-                Err(end) => return Err(format!("ended in calm: {end:?}")),
+                Err(end) => return Ok(Some(end)),
             };
             if taken.is_empty() && subscription.rests().await {
-                if self.held(&mut subscription, &mut due).await {
+                if self.held(subscription, &mut due).await {
                     break;
                 }
                 tokio::time::sleep(Duration::from_millis(20)).await;
@@ -131,7 +133,7 @@ impl Life {
         }
         self.broker.recorder.closes(session, End::Left);
         self.broker.recorder.settled(self.index);
-        Ok(())
+        Ok(None)
     }
 
     /// Whether the subscription has reached the heads that were `due` when it was quiet first. Those of the moment would run
