@@ -53,7 +53,8 @@ pub(crate) async fn open<S: Duplex>(
 /// The text that was `heard`; nothing of a frame that only concerns the socket.
 pub(crate) fn text_of(heard: Heard) -> Result<Option<Bytes>, Closing> {
     match heard.ok_or(Closing::Gone)? {
-        Ok(Message::Text(text)) => Ok(Some(text.into())),
+        // A message that waits would keep the whole buffer, which a large one before it has grown.
+        Ok(Message::Text(text)) => Ok(Some(Bytes::copy_from_slice(text.as_bytes()))),
         Ok(Message::Binary(_)) => Err(Closing::Binary),
         Ok(_) => Ok(None),
         Err(Error::Utf8(_)) => Err(Closing::NotUtf8),
@@ -126,5 +127,19 @@ pub(crate) async fn close<S: Duplex>(
     tokio::select! {
         () = closing => {}
         () = clock.sleep(LINGER_TIME) => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_text_does_not_keep_the_buffer_that_it_came_in() {
+        let buffer = Bytes::from(vec![b'1'; 1024 * 1024]);
+        let message = Message::Text(buffer.slice(..2).try_into().expect("text"));
+        let text = text_of(Some(Ok(message))).expect("a message");
+        assert!(buffer.is_unique());
+        assert_eq!(text.expect("a text"), "11");
     }
 }

@@ -3,6 +3,7 @@
 //! This reads and answers; [`queue`] has what is between.
 
 mod allowance;
+mod compact;
 mod pace;
 mod queue;
 
@@ -19,7 +20,10 @@ use halley_wire::{Code, Rejection};
 use tonic::{Status, Streaming};
 
 pub(super) use self::allowance::Allowances;
-use self::queue::{Answered, Order, Queue};
+use self::{
+    compact::Compactor,
+    queue::{Answered, Order, Queue},
+};
 use super::{Broker, forms, publish as unary};
 use crate::{
     limits,
@@ -40,6 +44,7 @@ pub(super) fn results(
         broker,
         who,
         requests: Some(requests),
+        compactor: Compactor::default(),
         producer: None,
         last: 0,
         sent: BTreeMap::new(),
@@ -59,6 +64,7 @@ struct Publishing {
     who: Who,
     /// `None` once the client has said all, or something that ends the stream.
     requests: Option<Streaming<v1::PublishRequest>>,
+    compactor: Compactor,
     producer: Option<ProducerId>,
     /// Number of the newest request.
     last: u64,
@@ -151,6 +157,7 @@ impl Publishing {
             ));
         }
         self.last = sequence;
+        self.compactor.compact(&mut request);
         let bytes = request.data.len();
         let (channel, checked) = forms::publication(request, &self.who, &self.broker.config.limits);
         let allowed = tokio::select! {
