@@ -45,6 +45,7 @@ use publishing::Publishing;
 use readings::Readings;
 
 pub(crate) use together::Sockets;
+use waiting::Arrival;
 
 /// The number of the subscription of the URL's own channels.
 const OF_URL: Id = 0;
@@ -331,14 +332,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
                 return self.tell(socket::refused(&refused)).await;
             }
         };
+        let arrival = Arrival {
+            bytes: text.len(),
+            at: self.front.env().clock.monotonic(),
+        };
         if self.opening.is_waited_for() && !matches!(question.asked, Asked::Ping) {
             let id = question.id;
-            return match self.opening.wait(question, text.len()) {
+            return match self.opening.wait(question, arrival) {
                 Ok(()) => Ok(()),
                 Err(reject) => self.refuse(id, reject).await,
             };
         }
-        self.answer(question, text.len()).await
+        self.answer(question, arrival).await
     }
 
     async fn done(&mut self, id: Id, done: Done) -> Result<(), End> {
@@ -363,9 +368,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
     /// Answers what has waited, as far as there is room for its publishes: one that was refused would be overtaken.
     async fn go_on(&mut self) -> Result<(), End> {
         while !self.publishing.is_full()
-            && let Some((question, bytes)) = self.opening.next_question()
+            && let Some((question, arrival)) = self.opening.next_question()
         {
-            self.answer(question, bytes).await?;
+            self.answer(question, arrival).await?;
         }
         Ok(())
     }
@@ -402,8 +407,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
         Ok(())
     }
 
-    /// Answers a question whose message has so many bytes, or begins to.
-    async fn answer(&mut self, Question { id, asked }: Question, bytes: usize) -> Result<(), End> {
+    /// Answers a question, or begins to.
+    async fn answer(
+        &mut self,
+        Question { id, asked }: Question,
+        arrival: Arrival,
+    ) -> Result<(), End> {
         let answered = match asked {
             Asked::Ping => Ok(socket::done(id)),
             Asked::Unsubscribe { subscription } => self
@@ -416,7 +425,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
             },
             Asked::Publish(_) | Asked::Subscribe { .. } if self.is_stranger => Err(who::invalid()),
             Asked::Publish(form) => {
-                match self.publishing.push(id, self.who.clone(), *form, bytes) {
+                match self.publishing.push(id, self.who.clone(), *form, arrival) {
                     Ok(()) => return Ok(()),
                     Err(reject) => Err(reject),
                 }

@@ -1,14 +1,15 @@
 //! What only WebSockets have: the handshake byte by byte, subscriptions by number, publishes, close codes. What they
 //! promise as all transports do is in `matrix.rs`.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::{SinkExt, StreamExt};
+use halley_env::Env;
 use halley_http::HttpConfig;
 use serde_json::json;
 use tokio_tungstenite::tungstenite::Message;
 
-use crate::harness::{HANDSHAKE, Node, Socket};
+use crate::harness::{HANDSHAKE, Leaping, Node, Socket};
 
 #[tokio::test]
 async fn each_subscription_has_its_own_number_and_cursor() {
@@ -305,6 +306,40 @@ async fn pings_are_answered_while_publishes_wait_and_more_than_may_wait_are_refu
         socket.0.next().await,
         Some(Ok(Message::Pong(said))) if said == "here?"
     ) {}
+}
+
+#[tokio::test]
+async fn a_repeat_that_waits_on_its_socket_does_not_outlast_its_key() {
+    for (seconds, code) in [(240, json!(null)), (660, json!("overloaded"))] {
+        let (leads, is_led) = tokio::sync::watch::channel(true);
+        let clock = Arc::new(Leaping::new());
+        let env = Env {
+            clock: clock.clone(),
+            ..Env::system()
+        };
+        let config = HttpConfig {
+            publish_time: Duration::from_secs(3_600),
+            ..HttpConfig::default()
+        };
+        let node = Node::led_on(env, config, is_led);
+        let mut socket = Socket::open(&node, "/v1/ws").await;
+        let keyed = json!({"id": 1, "publish": {"channel": "/a", "data": 1, "key": "k"}});
+        let plain = json!({"id": 2, "publish": {"channel": "/b", "data": 2}});
+        socket.ask(keyed.clone()).await;
+        assert_eq!(socket.told().await["ok"]["offset"], 1);
+        leads.send_replace(false);
+        for question in [plain.clone(), keyed, plain, json!({"id": 3, "ping": {}})] {
+            socket.ask(question).await;
+        }
+        assert_eq!(socket.told().await["id"], 3);
+        clock.leap_in_calendar(seconds);
+        leads.send_replace(true);
+        assert_eq!(socket.told_of("id").await["ok"]["offset"], 1);
+        let repeat = socket.told_of("id").await;
+        assert_eq!(repeat["error"]["code"], code, "{repeat}");
+        assert_eq!(socket.told_of("id").await["ok"]["offset"], 2);
+        assert_eq!(node.get("/v1/history/a", "").await.offsets(), [1]);
+    }
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ use halley_hub::{SubscribeRequest, Subscription};
 use halley_shard::Interest;
 use halley_wire::socket::{Id, Question};
 
-use super::waiting::Waiting;
+use super::waiting::{Arrival, Waiting};
 use crate::{front::Front, reject::Reject};
 
 /// How long something is allowed, where that has an end.
@@ -94,16 +94,16 @@ impl Opening {
         self.under_way = Some((id, Box::pin(judging)));
     }
 
-    /// Has a question of so many bytes wait until it is done.
+    /// Has a question wait until it is done.
     ///
     /// # Errors
     /// Too many do.
-    pub(super) fn wait(&mut self, question: Question, bytes: usize) -> Result<(), Reject> {
-        self.behind.push(question, bytes)
+    pub(super) fn wait(&mut self, question: Question, arrival: Arrival) -> Result<(), Reject> {
+        self.behind.push(question, arrival)
     }
 
     /// The next question that has waited; none while something is under way.
-    pub(super) fn next_question(&mut self) -> Option<(Question, usize)> {
+    pub(super) fn next_question(&mut self) -> Option<(Question, Arrival)> {
         match self.under_way {
             None => self.behind.pop(),
             Some(_) => None,

@@ -7,14 +7,17 @@ use std::{fmt, sync::Arc};
 use halley_auth::Who;
 use halley_env::BoxFuture;
 use halley_wire::{
+    Code,
+    answer::ResultForm,
     publish::PublishForm,
     socket::{self, Id, Refused},
 };
 
-use super::waiting::Waiting;
+use super::waiting::{Arrival, Waiting};
 use crate::{
     endpoint::publish,
     front::Front,
+    limits::SOCKET_KEY_WAITS_MAX,
     meters,
     reject::{Reject, advise_retry},
 };
@@ -45,7 +48,7 @@ impl Publishing {
         self.waiting.is_full()
     }
 
-    /// Takes on one more, whose message has so many bytes.
+    /// Takes on one more.
     ///
     /// # Errors
     /// Too many wait.
@@ -54,9 +57,9 @@ impl Publishing {
         id: Id,
         who: Who,
         form: PublishForm,
-        bytes: usize,
+        arrival: Arrival,
     ) -> Result<(), Reject> {
-        self.waiting.push((id, who, form), bytes)
+        self.waiting.push((id, who, form), arrival)
     }
 
     /// The next result, as a message; never while there is nothing to publish. Cancel-safe.
@@ -67,13 +70,13 @@ impl Publishing {
                 self.under_way = None;
                 return result;
             }
-            let Some(((id, who, form), _)) = self.waiting.pop() else {
+            let Some(((id, who, form), arrival)) = self.waiting.pop() else {
                 return std::future::pending().await;
             };
             let front = Arc::clone(&self.front);
             self.under_way = Some(Box::pin(async move {
                 let rng = front.env().rng.as_ref();
-                match publish::stored(&front, &who, form).await {
+                match stored(&front, &who, form, arrival).await {
                     Ok(mut form) => {
                         advise_retry(form.outcome.as_mut().err(), rng);
                         socket::published(id, &form)
@@ -88,6 +91,24 @@ impl Publishing {
             }));
         }
     }
+}
+
+/// Publishes one whose turn has come, unless its key may have been forgotten while it waited.
+async fn stored(
+    front: &Front,
+    who: &Who,
+    form: PublishForm,
+    arrival: Arrival,
+) -> Result<ResultForm, Reject> {
+    let waited = front.env().clock.monotonic().saturating_sub(arrival.at);
+    if form.key.is_some() && waited > SOCKET_KEY_WAITS_MAX {
+        let (waited, most) = (waited.as_secs(), SOCKET_KEY_WAITS_MAX.as_secs());
+        let detail = format!(
+            "the publish has waited {waited} s on this socket, one with a key may wait {most} s"
+        );
+        return Err(Reject::new(Code::Overloaded, detail));
+    }
+    publish::stored(front, who, form).await
 }
 
 impl fmt::Debug for Publishing {

@@ -99,11 +99,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
     fn take_up_publishes(&mut self) {
         self.opening.give_up();
         while !self.publishing.is_full()
-            && let Some((Question { id, asked }, bytes)) = self.opening.next_question()
+            && let Some((Question { id, asked }, arrival)) = self.opening.next_question()
         {
             let refused = match asked {
                 Asked::Publish(form) if !self.is_stranger => {
-                    self.publishing.push(id, self.who.clone(), *form, bytes)
+                    self.publishing.push(id, self.who.clone(), *form, arrival)
                 }
                 Asked::Token(token) => self.renew(id, &token),
                 _ => Ok(()),

@@ -1,6 +1,6 @@
 //! What a client asked and was not told about yet, in order, within bounds.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, time::Duration};
 
 use halley_wire::Code;
 
@@ -9,10 +9,17 @@ use crate::{
     reject::Reject,
 };
 
-/// Items that wait, each with the bytes of its message.
+/// How large a message was, and when it was read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Arrival {
+    pub(super) bytes: usize,
+    pub(super) at: Duration,
+}
+
+/// Items that wait, each with the arrival of its message.
 #[derive(Debug)]
 pub(super) struct Waiting<T> {
-    items: VecDeque<(T, usize)>,
+    items: VecDeque<(T, Arrival)>,
     bytes: usize,
 }
 
@@ -35,7 +42,7 @@ impl<T> Waiting<T> {
     ///
     /// # Errors
     /// When it is full: says so.
-    pub(super) fn push(&mut self, item: T, bytes: usize) -> Result<(), Reject> {
+    pub(super) fn push(&mut self, item: T, arrival: Arrival) -> Result<(), Reject> {
         if self.is_full() {
             let (count, used) = (self.items.len(), self.bytes);
             let detail = format!(
@@ -44,16 +51,16 @@ impl<T> Waiting<T> {
             );
             return Err(Reject::new(Code::Overloaded, detail));
         }
-        self.bytes += bytes;
-        self.items.push_back((item, bytes));
+        self.bytes += arrival.bytes;
+        self.items.push_back((item, arrival));
         Ok(())
     }
 
     /// The one that has waited for longest.
-    pub(super) fn pop(&mut self) -> Option<(T, usize)> {
-        let (item, bytes) = self.items.pop_front()?;
-        self.bytes -= bytes;
-        Some((item, bytes))
+    pub(super) fn pop(&mut self) -> Option<(T, Arrival)> {
+        let (item, arrival) = self.items.pop_front()?;
+        self.bytes -= arrival.bytes;
+        Some((item, arrival))
     }
 
     /// How many there are.
@@ -68,18 +75,22 @@ mod tests {
 
     #[test]
     fn bytes_and_number_are_bounded_and_both_come_back() {
+        let of = |bytes| Arrival {
+            bytes,
+            at: Duration::ZERO,
+        };
         let mut waiting = Waiting::default();
         for number in 0..SOCKET_WAITING_MAX {
-            waiting.push(number, 1).expect("it may");
+            waiting.push(number, of(1)).expect("it may");
         }
-        let refused = waiting.push(0, 1).expect_err("one too many").rejection;
+        let refused = waiting.push(0, of(1)).expect_err("one too many").rejection;
         assert!(refused.detail.starts_with("1024 messages of 1024 bytes"));
-        assert_eq!(waiting.pop(), Some((0, 1)));
+        assert_eq!(waiting.pop(), Some((0, of(1))));
         waiting
-            .push(0, SOCKET_WAITING_BYTES)
+            .push(0, of(SOCKET_WAITING_BYTES))
             .expect("the last one may be large");
         waiting.pop();
-        assert!(waiting.push(0, 1).is_err());
+        assert!(waiting.push(0, of(1)).is_err());
         while waiting.pop().is_some() {}
         assert_eq!((waiting.len(), waiting.bytes), (0, 0));
     }

@@ -108,7 +108,11 @@ impl Node {
 
     /// The same with settings of its own.
     pub(crate) fn led_with(config: HttpConfig, is_led: watch::Receiver<bool>) -> Self {
-        let env = Env::system();
+        Self::led_on(Env::system(), config, is_led)
+    }
+
+    /// The same on a machine of its own.
+    pub(crate) fn led_on(env: Env, config: HttpConfig, is_led: watch::Receiver<bool>) -> Self {
         let log = one_shard(&env);
         let stuck = Arc::new(Leaderless(log.clone(), is_led));
         let quotas = QuotaConfig::default();
