@@ -56,10 +56,15 @@ impl Losing {
         let (to_copy, to_others): (Vec<_>, _) = cut
             .into_iter()
             .partition(|(from, to)| [from, to].contains(&&self.node));
+        let apart = self.cut_off_the_copy(&to_copy);
         self.heal(&to_copy);
         let proof = format!("start {known} of it is known, the copy is of start {before}");
         self.broker.struck_by("old", self.name(), Some(proof));
         let mut finding = self.found_old(id).await;
+        if !apart.is_empty() {
+            tokio::time::sleep(self.rng.millis(1_000, 4_000)).await;
+            self.heal(&apart);
+        }
         // An operator tries restarts, at times enough to pass the start that is known.
         for _ in 0..self.rng.between(0, known - before + 1) {
             if finding == Some(Finding::Refused) {
@@ -94,7 +99,7 @@ impl Losing {
         }
     }
 
-    /// Mostly, another replica that leads a group reaches nobody from now on; the ways that were cut.
+    /// Mostly, another replica that leads a group reaches no majority from now on; the ways that were cut.
     async fn cut_off_a_leader(&self) -> Vec<(usize, usize)> {
         let leader = strikes::leader(&self.broker, &self.rng, self.node).await;
         let Some(led) = leader.filter(|led| *led != self.node && self.rng.chance(70)) else {
@@ -102,7 +107,16 @@ impl Losing {
         };
         self.broker
             .say(&format!("n{} leads and is cut off", led + 1));
-        let ways = strikes::ways(&self.broker, |from, to| from == led || to == led);
+        // Of five, one stays with it: with the copy they would be a majority.
+        let count = self.broker.nodes.len();
+        let others = (0..count).filter(|it| ![led, self.node].contains(it));
+        let side: Vec<_> = others
+            .take(count.saturating_sub(3) / 2)
+            .chain([led])
+            .collect();
+        let ways = strikes::ways(&self.broker, |from, to| {
+            side.contains(&from) != side.contains(&to)
+        });
         for (from, to) in &ways {
             self.broker.net.cut(*from, *to);
         }
@@ -111,6 +125,20 @@ impl Losing {
             [(); 3].map(|()| publishers::channel(self.rng.below(self.broker.plan.channels)));
         let publish = |channel| publishers::for_fault(&self.broker, led, channel);
         join_all(channels.iter().map(publish)).await;
+        ways
+    }
+
+    /// Where there are ways to a former leader's side, cuts all others of the copy: by these it would hear of the later term.
+    fn cut_off_the_copy(&self, to_leader: &[(usize, usize)]) -> Vec<(usize, usize)> {
+        if to_leader.is_empty() {
+            return Vec::new();
+        }
+        let ways = strikes::ways(&self.broker, |from, to| {
+            [from, to].contains(&self.node) && !to_leader.contains(&(from, to))
+        });
+        for (from, to) in &ways {
+            self.broker.net.cut(*from, *to);
+        }
         ways
     }
 
