@@ -5,6 +5,7 @@
 mod batch;
 mod command;
 mod numbered;
+mod recall;
 mod submission;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};

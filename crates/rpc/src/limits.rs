@@ -26,6 +26,10 @@ pub(crate) const STREAM_IN_FLIGHT_MAX: usize = shard_limits::CLIENT_RESULTS_MAX;
 pub(crate) const STREAM_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Publishes of a stream that go to their shard together, and are answered together: its client goes on while the others are stored.
 pub(crate) const STREAM_PACKET_MAX: usize = 128;
+/// Once a quota has held a stream back for so long, its shards are asked what they have of it; again so soon if they had some.
+pub(crate) const STREAM_RECALL_AFTER: Duration = Duration::from_secs(1);
+/// Otherwise they are asked so often: well within the minute for which they remember a stream that was closed.
+pub(crate) const STREAM_RECALL_EVERY: Duration = Duration::from_secs(20);
 /// A packet has one deadline; those of its publishes lie no further apart.
 pub(crate) const STREAM_PACKET_SLACK: Duration = Duration::from_millis(50);
 /// Commands of one node that are on their way in the log of another; then no more are read from it.

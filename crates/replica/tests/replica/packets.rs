@@ -131,3 +131,23 @@ async fn a_copy_that_waits_at_its_leader_does_not_outlast_its_key() {
     assert_eq!(cluster.publish(leader, 1).await, 2);
     cluster.assert_nobody_ended();
 }
+
+#[tokio::test(start_paused = true)]
+async fn any_replica_recalls_what_a_stream_has_stored_and_stores_nothing_by_that() {
+    let cluster = Cluster::three(59).await;
+    submit_all(cluster.log(0), 1..301).await;
+    let channel = ChannelName::parse("/a").expect("a name");
+    for (index, from) in [1, 100, 301].into_iter().enumerate() {
+        let numbers = (from..400).map(|it| (it, channel.clone())).collect();
+        let publisher = cluster.publisher(index);
+        let recalled = publisher.recall(ProducerId([5; 16]), 2, numbers, DEADLINE);
+        let recalled = recalled.await;
+        assert!(recalled.keys().copied().eq(from..301));
+        for (sequence, result) in recalled {
+            let (stored, _) = result.expect("it was stored");
+            assert_eq!((stored.offset.get(), stored.duplicate), (sequence, true));
+        }
+    }
+    submit_all(cluster.log(0), 301..400).await;
+    cluster.assert_nobody_ended();
+}

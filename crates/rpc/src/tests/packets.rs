@@ -1,6 +1,12 @@
 //! Which publishes of a stream reach the log together.
 
-use std::{collections::VecDeque, sync::Mutex};
+use std::{
+    collections::VecDeque,
+    sync::{
+        Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -9,7 +15,9 @@ use halley_log::{
     Cluster, Following, LogError, ReadAnswer, ReadQuery,
     quotas::{QuotaConfig, Quotas},
 };
-use halley_shard::{ChannelName, Reply, Revision, ShardId, limits::BATCH_EVENTS_MAX};
+use halley_shard::{
+    ChannelName, Command, Reply, Revision, ShardId, codec, limits::BATCH_EVENTS_MAX,
+};
 use tokio::sync::{Notify, RwLock};
 
 use super::*;
@@ -35,6 +43,8 @@ pub(crate) struct Counting {
     pub(crate) gate: RwLock<()>,
     /// Of the next packets. Those after them are answered.
     fates: Mutex<VecDeque<Fate>>,
+    /// Those of [`Publisher::recall`], which take none of the fates.
+    refuses_questions: AtomicBool,
 }
 
 impl Counting {
@@ -45,6 +55,7 @@ impl Counting {
             given: Notify::new(),
             gate: RwLock::default(),
             fates: Mutex::default(),
+            refuses_questions: AtomicBool::new(false),
         })
     }
 
@@ -52,7 +63,20 @@ impl Counting {
         *self.fates.lock().expect("no panic") = fates.iter().copied().collect();
     }
 
-    pub(super) fn packets(&self) -> Vec<usize> {
+    pub(crate) fn refuse_questions(&self, refuses: bool) {
+        self.refuses_questions.store(refuses, Relaxed);
+    }
+
+    fn fate_of(&self, command: &Bytes) -> Option<Fate> {
+        match codec::decode_command(command) {
+            Ok(Command::Publish { stamp, .. }) if stamp.previous == Some(stamp.sequence) => {
+                self.refuses_questions.load(Relaxed).then_some(Fate::NoRoom)
+            }
+            _ => self.fates.lock().expect("no panic").pop_front(),
+        }
+    }
+
+    pub(crate) fn packets(&self) -> Vec<usize> {
         self.packets.lock().expect("no panic").clone()
     }
 }
@@ -86,7 +110,7 @@ impl ShardLog for Counting {
         self.given.notify_one();
         Box::pin(async move {
             drop(self.gate.read().await);
-            let fate = self.fates.lock().expect("no panic").pop_front();
+            let fate = self.fate_of(&commands[0]);
             if fate == Some(Fate::NoRoom) {
                 let (what, value, limit) = ("proposals", 1, 1);
                 return vec![Err(LogError::Overloaded { what, value, limit }); commands.len()];

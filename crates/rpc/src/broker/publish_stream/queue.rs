@@ -8,6 +8,8 @@
 //! Invariant: every publish is answered, in its place; nothing waits for one behind it but in its packet. One whose outcome was unknown once
 //! is never said not to be stored, unless it is refused for good.
 
+mod repeats;
+
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     convert::Infallible,
@@ -16,12 +18,17 @@ use std::{
     time::Duration,
 };
 
-use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use futures_util::{
+    future::OptionFuture,
+    stream::{FuturesUnordered, StreamExt as _},
+};
 use halley_env::BoxFuture;
 use halley_log::{Admission, LogError, PublishError, Stream};
 use halley_shard::{ClientAddress, Cursor, Publication, Published, Refusal, ShardId};
 use halley_wire::Rejection;
+use tokio::sync::oneshot;
 
+use self::repeats::Repeats;
 use super::{
     allowance::{self, Spending},
     pace::Pace,
@@ -64,6 +71,8 @@ struct Packet {
     prolongs_until: Option<Duration>,
     /// One of them may be stored, and so gets no more time.
     may_be_stored: bool,
+    /// Where it is one publish that may wait for its quota: what its shard remembers of it.
+    recalled: Option<oneshot::Receiver<Outcome>>,
 }
 
 impl Packet {
@@ -119,6 +128,7 @@ pub(super) struct Queue {
     /// Of the payloads and channel names of all.
     bytes: usize,
     pace: Pace,
+    repeats: Repeats,
     spending: Spending,
     /// Newest number that was stored or refused for good, by shard.
     settled: BTreeMap<ShardId, u64>,
@@ -140,6 +150,7 @@ impl Queue {
             pause: None,
             bytes: 0,
             pace: Pace::default(),
+            repeats: Repeats::default(),
             settled: BTreeMap::new(),
         }
     }
@@ -192,6 +203,10 @@ impl Queue {
             }
             let answered: Vec<_> = std::iter::from_fn(|| self.pop()).collect();
             if !answered.is_empty() {
+                if self.is_empty() {
+                    // An empty queue is not polled.
+                    self.repeats = Repeats::default();
+                }
                 return answered;
             }
             self.wait().await;
@@ -206,12 +221,13 @@ impl Queue {
         }
     }
 
-    /// Until a packet is back, or the pause is over.
+    /// Until a packet is back, the pause is over, or the search for repeats goes on.
     async fn wait(&mut self) {
         tokio::select! {
             biased;
             Some((packet, outcomes)) = self.on_their_way.next() => self.note_outcomes(packet, outcomes),
             () = over(self.pause.as_mut()) => self.pause = None,
+            step = self.repeats.next() => self.take_step(step),
         }
     }
 
@@ -219,6 +235,7 @@ impl Queue {
     fn note_outcomes(&mut self, packet: Packet, outcomes: Vec<Outcome>) {
         let (first, Order { shard, .. }) = packet.orders[0];
         self.away -= packet.orders.len();
+        self.repeats.note_back(first);
         self.note_back(shard, packet.cost, &outcomes);
         for ((place, order), outcome) in packet.orders.into_iter().zip(outcomes) {
             match outcome.as_ref().err().and_then(refused_for_now) {
@@ -381,7 +398,9 @@ impl Queue {
             }
             let packet = packets.entry(shard).or_default();
             // One that waits for its quota is not charged: those behind it would run out of time meanwhile.
-            if !alone {
+            if alone {
+                packet.recalled = Some(self.hold(place, order.stream.producer));
+            } else {
                 let cost = allowance::cost(order.publication.content.data.len());
                 self.spending.add(shard, cost);
                 packet.cost += cost;
@@ -452,7 +471,11 @@ impl Queue {
         self.on_their_way.push(Box::pin(async move {
             let publications = packet.orders.iter().map(|(_, order)| &order.publication);
             let mut admitted: Vec<_> = packet.admissions.drain(..).zip(publications).collect();
-            let has_waited = broker.publisher.wait_for_turns(&mut admitted).await;
+            let (recalled, has_waited) = tokio::select! {
+                biased;
+                Some(Ok(outcome)) = OptionFuture::from(packet.recalled.take()) => (Some(outcome), true),
+                has_waited = broker.publisher.wait_for_turns(&mut admitted) => (None, has_waited),
+            };
             let now = broker.env.clock.monotonic();
             packet.prolongs_until = has_waited.then(|| now + broker.config.deadline);
             if !packet.may_be_stored {
@@ -460,9 +483,13 @@ impl Queue {
             }
             let ends = packet.ends.get_or_insert(now + broker.config.deadline);
             let left = ends.saturating_sub(now);
-            let outcomes = match left.is_zero() && packet.may_be_stored {
-                true => vec![Err(UNKNOWN); admitted.len()],
-                false => broker.publisher.publish_admitted(admitted, left).await,
+            let outcomes = match recalled {
+                Some(outcome) => {
+                    broker.publisher.count_recalled(&outcome);
+                    vec![outcome]
+                }
+                None if left.is_zero() && packet.may_be_stored => vec![Err(UNKNOWN); admitted.len()],
+                None => broker.publisher.publish_admitted(admitted, left).await,
             };
             (packet, outcomes)
         }));

@@ -9,7 +9,11 @@ use halley_log::{
     quotas::{QuotaConfig, Quotas},
 };
 use halley_shard::{ChannelName, ClusterId, Content, ProducerId, Settings, ShardCount};
-use proptest::{collection::vec, sample::select, test_runner::TestRunner};
+use proptest::{
+    collection::vec,
+    sample::select,
+    test_runner::{Config, RngAlgorithm, TestRng, TestRunner},
+};
 
 use super::*;
 use crate::{
@@ -129,9 +133,24 @@ impl Node {
                 },
                 publication: publication(*channel),
             };
-            queue.push(sequence, String::new(), 0, Ok(order));
+            let name = order.publication.channel.as_str().to_owned();
+            queue.push(sequence, name, 0, Ok(order));
         }
         queue
+    }
+
+    /// Takes the quota of a quarter of an hour, for numbers from 2 on.
+    fn use_quota(&self, producer: u8) -> Vec<Admission> {
+        let (publisher, publication) = (&self.broker.publisher, publication(0));
+        let admit = |sequence| {
+            let stream = Stream {
+                producer: ProducerId([producer; 16]),
+                sequence,
+                previous: None,
+            };
+            publisher.admit_numbered(client(), stream, &publication)
+        };
+        (2..1_500).map(admit).collect()
     }
 
     async fn stream(&self, channels: &[u16]) -> Vec<Result<u64, &'static str>> {
@@ -167,6 +186,7 @@ async fn one_that_has_waited_for_its_quota_has_time_to_go_again() {
 #[tokio::test(start_paused = true)]
 async fn one_that_may_be_stored_does_not_go_again_once_its_shard_has_forgotten_it() {
     let node = Node::new(1, &[Fate::NoRoom, Fate::AnswerLost]).await;
+    node.log.refuse_questions(true);
     // Fifteen new channels stand between the one that finds no room and the one whose answer is lost.
     let mut queue = node.queue(2, &Vec::from_iter((0..=30).step_by(2).chain([1])));
     // Both fates have come before the first is handed on again.
@@ -195,18 +215,9 @@ async fn one_that_may_be_stored_gains_no_time_by_a_wait_of_its_own() {
     let node = Node::new(0, &[Fate::Answered, Fate::AnswerLost]).await;
     let mut queue = node.queue(2, &[0, 0]);
     let _busy = tokio::time::timeout(Duration::from_millis(1), queue.go_on()).await;
-    // Another stream takes what was paid for it, and the quota of a quarter of an hour.
-    let admit = |sequence| {
-        let stream = Stream {
-            producer: ProducerId([2; 16]),
-            sequence,
-            previous: None,
-        };
-        node.broker
-            .publisher
-            .admit_numbered(client(), stream, &publication(0))
-    };
-    let _paid: Vec<_> = (2..1_500).map(admit).collect();
+    node.log.refuse_questions(true);
+    // Another stream takes what was paid for it, too.
+    let _paid = node.use_quota(2);
     assert_eq!(answers(queue).await, [Ok(2), Err("unknown_outcome")]);
     assert_eq!(node.publish_without_quota(0).await, 4);
 }
@@ -223,8 +234,8 @@ async fn one_that_is_late_behind_a_slow_one_is_told_of_overload() {
 }
 
 /// None is stored twice, and all are stored in order up to the first whose answer was lost.
-async fn assert_stored(minutes: u16, fates: &[Fate], channels: &[u16]) {
-    let node = Node::new(minutes, fates).await;
+async fn assert_stored(node: &Node, fates: &[Fate], channels: &[u16]) {
+    node.log.plan(fates);
     let answers = node.stream(channels).await;
     node.log.plan(&[]);
     for channel in BTreeSet::from_iter(channels) {
@@ -247,18 +258,44 @@ async fn assert_stored(minutes: u16, fates: &[Fate], channels: &[u16]) {
     }
 }
 
-#[test]
-fn no_wait_for_a_quota_has_a_publish_refused_or_stored_twice() {
+/// Checks so many streams, each at the node that `prepare` makes of some minutes and the stream's channels.
+fn check_streams(count: u32, prepare: impl AsyncFn(u16, &[u16]) -> (Node, Vec<Admission>)) {
     use Fate::{AnswerLost, Answered, NoRoom};
     let fates = select(&[Answered, Answered, Answered, NoRoom, NoRoom, AnswerLost]);
     let cases = (select(&[0, 1, 15]), vec(fates, 0..12), vec(0..6_u16, 1..16));
-    let run = TestRunner::deterministic().run(&cases, |(minutes, fates, channels)| {
+    let rng = TestRng::deterministic_rng(RngAlgorithm::default());
+    let mut runner = TestRunner::new_with_rng(Config::with_cases(count), rng);
+    let run = runner.run(&cases, |(minutes, fates, channels)| {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_time().start_paused(true).build()?;
-        runtime.block_on(assert_stored(minutes, &fates, &channels));
+        runtime.block_on(async {
+            let (node, _paid) = prepare(minutes, &channels).await;
+            assert_stored(&node, &fates, &channels).await;
+        });
         Ok(())
     });
     run.expect("every case holds");
+}
+
+#[test]
+fn no_wait_for_a_quota_has_a_publish_refused_or_stored_twice() {
+    for (count, refuses) in [(256, true), (64, false)] {
+        check_streams(count, async |minutes, _| {
+            let node = Node::new(minutes, &[]).await;
+            node.log.refuse_questions(refuses);
+            (node, Vec::new())
+        });
+    }
+}
+
+#[test]
+fn a_stream_whose_first_half_is_sent_again_under_a_quota_is_stored_once() {
+    check_streams(64, async |_, channels| {
+        let node = Node::new(0, &[]).await;
+        node.stream(&channels[..channels.len() / 2]).await;
+        let paid = node.use_quota(3);
+        (node, paid)
+    });
 }
 
 #[tokio::test(start_paused = true)]
@@ -275,4 +312,45 @@ async fn names_that_were_refused_take_room_until_they_are_answered() {
     assert!(!queue.has_room());
     assert_eq!(queue.next().await.len(), 4);
     assert_eq!(queue.bytes, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeats_that_wait_for_their_quota_are_answered_before_they_are_forgotten() {
+    let node = Node::new(0, &[]).await;
+    node.stream(&[0; 200]).await;
+    let _paid = node.use_quota(3);
+    let began = tokio::time::Instant::now();
+    let (mut queue, mut answers) = (node.queue(2, &[0; 201]), Vec::new());
+    while !queue.is_empty() {
+        for answered in queue.next().await {
+            let (stored, _) = answered.answer.expect("stored");
+            let expected = if stored.duplicate { 0..2 } else { 900..1_800 };
+            assert!(expected.contains(&began.elapsed().as_secs()), "{stored:?}");
+            answers.push((stored.offset.get(), stored.duplicate));
+        }
+    }
+    assert_eq!(answers, Vec::from_iter((2..=202).map(|it| (it, it < 202))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeat_behind_others_that_wait_for_their_quota_is_stored_once() {
+    use Fate::{Answered, NoRoom};
+    // The first waits for a quarter of an hour, and the second for it. The third is of the other shard.
+    let node = Node::new(15, &[]).await;
+    let mut broken = node.queue(2, &[2, 0, 1]);
+    let _busy = tokio::time::timeout(Duration::from_millis(1), broken.go_on()).await;
+    drop(broken);
+    node.log.plan(&[Answered, NoRoom]);
+    assert_eq!(node.stream(&[2, 0, 1]).await, [1, 2, 2].map(Ok));
+    assert_eq!(node.publish_without_quota(1).await, 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_without_repeats_asks_each_shard_one_question_at_a_time() {
+    let node = Node::new(0, &[]).await;
+    let (_paid, before) = (node.use_quota(3), node.log.packets().len());
+    let mut queue = node.queue(2, &[0, 1].repeat(100));
+    let _held = tokio::time::timeout(Duration::from_secs(60), queue.go_on()).await;
+    assert_eq!(node.log.packets()[before..], [1; 6]);
+    assert_eq!(node.publish_without_quota(0).await, 2);
 }
