@@ -259,7 +259,7 @@ async fn assert_stored(node: &Node, fates: &[Fate], channels: &[u16]) {
 }
 
 /// Checks so many streams, each at the node that `prepare` makes of some minutes and the stream's channels.
-fn check_streams(count: u32, prepare: impl AsyncFn(u16, &[u16]) -> (Node, Vec<Admission>)) {
+fn check_streams(count: u32, prepare: &impl AsyncFn(u16, &[u16]) -> (Node, Vec<Admission>)) {
     use Fate::{AnswerLost, Answered, NoRoom};
     let fates = select(&[Answered, Answered, Answered, NoRoom, NoRoom, AnswerLost]);
     let cases = (select(&[0, 1, 15]), vec(fates, 0..12), vec(0..6_u16, 1..16));
@@ -280,7 +280,7 @@ fn check_streams(count: u32, prepare: impl AsyncFn(u16, &[u16]) -> (Node, Vec<Ad
 #[test]
 fn no_wait_for_a_quota_has_a_publish_refused_or_stored_twice() {
     for (count, refuses) in [(256, true), (64, false)] {
-        check_streams(count, async |minutes, _| {
+        check_streams(count, &async |minutes, _| {
             let node = Node::new(minutes, &[]).await;
             node.log.refuse_questions(refuses);
             (node, Vec::new())
@@ -290,7 +290,7 @@ fn no_wait_for_a_quota_has_a_publish_refused_or_stored_twice() {
 
 #[test]
 fn a_stream_whose_first_half_is_sent_again_under_a_quota_is_stored_once() {
-    check_streams(64, async |_, channels| {
+    check_streams(64, &async |_, channels| {
         let node = Node::new(0, &[]).await;
         node.stream(&channels[..channels.len() / 2]).await;
         let paid = node.use_quota(3);
