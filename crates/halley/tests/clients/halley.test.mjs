@@ -583,7 +583,8 @@ test("a stream that is held back is left for long polls, and tried again", async
     if (holds) return undefined;
     line(response, { keepalive: true, cursor: "c1" }, envelope(2));
     // The first words alone do not show that nothing is held back.
-    return setInterval(() => line(response, { keepalive: true, cursor: "c2" }), 500).unref();
+    const more = setInterval(() => line(response, { keepalive: true, cursor: "c2" }), 500);
+    return response.on("close", () => clearInterval(more));
   });
   const client = new Halley({
     nodes: [server.url], transports: ["stream", "sse", "poll"], retry: { ...QUICK, first: 1_000, better: 1_000 },
@@ -691,7 +692,8 @@ test("polls ask for fewer events where a node allows no more", async () => {
   const told = hear(client);
   for (const name of ["/a", "/b"]) client.subscribe(name, () => got.push(name));
   await until(() => got.length === 2, () => `${asked}`);
-  assert.deepEqual([asked.slice(0, 4).sort(), told], [["/a 100", "/a 1000", "/b 100", "/b 1000"], [["open"]]]);
+  const first = ["/a", "/b"].flatMap((name) => asked.filter((one) => one.startsWith(name)).slice(0, 2));
+  assert.deepEqual([first, told], [["/a 1000", "/a 100", "/b 1000", "/b 100"], [["open"]]]);
   const wrong = client.subscribe("/c", "last:2000", () => {});
   await until(() => wrong.closed, () => `${asked}`);
   assert.deepEqual(asked.filter((one) => one.startsWith("/c")), ["/c 100"]);
@@ -703,7 +705,7 @@ test("a stream that falls silent is begun anew where it stopped", async () => {
   const asked = [];
   const server = await node((request, response) => {
     const query = new URL(request.url, "http://x").searchParams;
-    if (query.get("channel") !== "/a") return line(response, { keepalive: true, cursor: "c0" });
+    if (query.get("channel") !== "/a") return undefined; // an open trial would count as a connection
     asked.push(query.get("since"));
     return line(response, { keepalive: true, cursor: "c0" }, envelope(asked.length));
   });
@@ -1725,7 +1727,8 @@ test("a socket is shown its tokens, and lives on with each next one", async (con
     { subscription: one, events: [envelope(2)], cursor: "c2" });
   await until(() => subscriptions[1].closed, () => JSON.stringify(told));
 
-  // A token that ends all the same costs nothing but a connection.
+  // A token that ends all the same costs nothing but a connection. In that one's first second it would be the second refusal in a row.
+  await until(() => [...client.wire.links].every(({ began }) => performance.now() - began > 1_000), () => "the connection is a second old");
   socket.tell({ subscription: one, end: { reason: "token_revoked", retry_ms: 60_000 }, cursor: "c2" }, { end: { reason: "token_revoked" } });
   await until(() => all.length === 3 && all[2].heard.length === 2, () => JSON.stringify(all));
   assert.deepEqual([all[2].heard[0].token, all[2].heard[1].subscribe], [given[3], { channels: ["/a"], since: "c2" }]);
@@ -1794,7 +1797,8 @@ test("where not every channel may be read, a better transport is tried with one 
     if (!works) return response.writeHead(502).end();
     if (channel !== "/a") return refuse(response, 403, "forbidden");
     line(response, { keepalive: true, cursor: since });
-    return setInterval(() => line(response, { keepalive: true, cursor: "c1" }), 500).unref();
+    const more = setInterval(() => line(response, { keepalive: true, cursor: "c1" }), 500);
+    return response.on("close", () => clearInterval(more));
   });
   const client = new Halley({ nodes: [server.url], transports: ["stream", "poll"], retry: { ...QUICK, better: 500 }, token: () => "" });
   const places = [];
