@@ -30,6 +30,14 @@ use tokio::{
 
 const CHROMIUM: &str = "/usr/bin/chromium";
 const FIREFOX: &str = "/usr/bin/firefox-esr";
+/// How long a script over a cluster may run: more than twice what the longest takes.
+const SCRIPT_SECONDS: u64 = 600;
+/// By which a long run makes scripts wait.
+const LONGER: [&str; 3] = [
+    "HALLEY_BAYEUX_SECONDS",
+    "HALLEY_BAYEUX_AWAY_SECONDS",
+    "HALLEY_IDLE_SECONDS",
+];
 
 /// The folder with the installed clients; `None`, and a line that says why, when the test cannot run.
 fn folder(test: &str, programs: &[&str]) -> Option<PathBuf> {
@@ -292,13 +300,32 @@ async fn over_a_cluster(test: &str, programs: &[&str], arguments: &[&str]) {
     };
     // Three nodes, and room for an edge, or for the proxies before them.
     let base = ports::free(4);
+    let seconds = |name| std::env::var(name).ok()?.parse::<u64>().ok();
+    let deadline = SCRIPT_SECONDS + 2 * LONGER.into_iter().filter_map(seconds).sum::<u64>();
     let mut command = command("node", &folder);
     command
         .args(arguments)
+        .env("HALLEY_TEST_DEADLINE_SECONDS", deadline.to_string())
         .env("HALLEY_BINARY", env!("CARGO_BIN_EXE_halley"))
         .env("HALLEY_BASE_PORT", base.to_string())
         .env("HALLEY_PROXY_PORT", (base + 3 * ports::NODE).to_string());
     println!("{}", stdout(&succeed(command).await));
+}
+
+#[tokio::test]
+async fn a_script_that_waits_in_vain_fails_and_ends_its_programs() {
+    let Some(folder) = folder("the deadline of scripts", &["node"]) else {
+        return;
+    };
+    // As long as `sleep` lives, the output has no end.
+    let waits = r#"import(process.argv[1]).then(({ start }) => start("sleep", ["300"], { stdio: "inherit" }))"#;
+    let mut node = command("node", &folder);
+    node.args(["--eval", waits, &script("ending.mjs")])
+        .env("HALLEY_TEST_DEADLINE_SECONDS", "1");
+    let output = within("its end", node.output()).await.expect("it starts");
+    let said = stderr(&output);
+    assert_eq!(output.status.code(), Some(1), "{said}");
+    assert!(said.contains("has not ended 1 s after its start"), "{said}");
 }
 
 #[tokio::test]

@@ -7,7 +7,6 @@
 //   together: sessions are served in cohorts however few they are, and all but those by scripts must have stayed in one
 //   HALLEY_BINARY, HALLEY_BASE_PORT: a cluster of its own; HALLEY_TEST_CLIENTS: a folder with node_modules
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { connect, createServer } from "node:net";
@@ -16,6 +15,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { cluster, until } from "./cluster.mjs";
+import { start } from "./ending.mjs";
 import { COMETD, speaking } from "./speaking.mjs";
 
 const given = Object.fromEntries(process.argv.slice(2).map((pair) => pair.split("=")));
@@ -134,7 +134,8 @@ const java = {
     const source = fileURLToPath(new URL("./cometd/Clients.java", import.meta.url));
     // It lives too short to gain from being compiled ever better.
     const given = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", join(this.folder, "*"), source];
-    this.process = spawn("java", given, { stdio: ["pipe", "pipe", "inherit"] });
+    const { child, ended } = start("java", given, { stdio: ["pipe", "pipe", "inherit"] });
+    Object.assign(this, { process: child, ended });
     createInterface(this.process.stdout).on("line", (line) => {
       const [index, word, first, second] = line.split(" ");
       this.clients[index][word](JSON.parse(first), second === "true");
@@ -156,7 +157,7 @@ const java = {
   async stop() {
     if (this.process.stdin.writableEnded) return;
     this.process.stdin.end();
-    await once(this.process, "exit");
+    await this.ended;
   },
 };
 

@@ -1,10 +1,10 @@
 // A cluster for the tests: one that is there (HALLEY_NODES, base URLs with commas), or `halley dev` of its own
 // (HALLEY_BINARY, on ports from HALLEY_BASE_PORT), whose nodes may be killed. A killed node comes back after half a second.
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync, readdirSync } from "node:fs";
 import { createInterface } from "node:readline";
+import { start } from "./ending.mjs";
 
 export const PATIENCE = 120_000;
 
@@ -25,18 +25,25 @@ export async function cluster(nodes = 3, settings = {}, edges = 0) {
   const given = ["dev", "--nodes", String(nodes), "--edges", String(edges), "--base-port", HALLEY_BASE_PORT, "--output", "json", "--restart-after-ms", "500"];
   // The names of the tests' own variables are no settings, which the program refuses.
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("HALLEY_")));
-  const dev = spawn(HALLEY_BINARY, given, { env: { ...env, ...settings }, stdio: ["ignore", "pipe", "inherit"] });
-  const ended = once(dev, "exit").then(([code]) => assert.fail(`${HALLEY_BINARY} ended with ${code}`));
+  const dev = start(HALLEY_BINARY, given, { env: { ...env, ...settings }, stdio: ["ignore", "pipe", "inherit"] }, "SIGTERM");
+  const ended = dev.ended.then((code) => assert.fail(`${HALLEY_BINARY} ended with ${code}`));
   ended.catch(() => {});
-  const [line] = await Promise.race([once(createInterface(dev.stdout), "line"), ended]);
+  const [line] = await Promise.race([once(createInterface(dev.child.stdout), "line"), ended]);
   return new Dev(dev, JSON.parse(line).nodes);
+}
+
+/** A file of a process or thread; empty if that has just ended. */
+function unlessGone(path) {
+  try {
+    return readFileSync(path, "utf8");
+  } catch {
+    return "";
+  }
 }
 
 class Dev {
   constructor(dev, nodes) {
     this.dev = dev;
-    // Also of a test that fell: whoever waits for its output waits for this process too.
-    process.once("exit", () => dev.kill("SIGTERM"));
     this.nodes = nodes;
     this.urls = nodes.map(({ http }) => `http://${http}`);
   }
@@ -47,15 +54,9 @@ class Dev {
 
   /** The process of a node now; undefined while there is none. */
   process({ http }) {
-    const children = readdirSync(`/proc/${this.dev.pid}/task`).flatMap((task) =>
-      readFileSync(`/proc/${this.dev.pid}/task/${task}/children`, "utf8").split(" ").filter(Boolean));
-    return children.find((child) => {
-      try {
-        return readFileSync(`/proc/${child}/cmdline`, "utf8").includes(`--listen-http=${http}\0`);
-      } catch {
-        return false; // just gone
-      }
-    });
+    const tasks = `/proc/${this.dev.child.pid}/task`;
+    const children = readdirSync(tasks).flatMap((task) => unlessGone(`${tasks}/${task}/children`).split(" ").filter(Boolean));
+    return children.find((child) => unlessGone(`/proc/${child}/cmdline`).includes(`--listen-http=${http}\0`));
   }
 
   /** Kills the node at `url`. */
@@ -91,9 +92,6 @@ class Dev {
   }
 
   async stop() {
-    if (this.dev.exitCode === null) {
-      this.dev.kill("SIGTERM");
-      await once(this.dev, "exit");
-    }
+    await this.dev.stop();
   }
 }

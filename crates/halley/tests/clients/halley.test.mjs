@@ -18,6 +18,7 @@ import { after, before, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { classic } from "./classic.mjs";
 import { PATIENCE, cluster, until } from "./cluster.mjs";
+import { endWithin } from "./ending.mjs";
 
 const SOURCE = new URL("../../../http/assets/halley.mjs", import.meta.url);
 const EVENTS = 1_000;
@@ -1992,3 +1993,6 @@ test("subscriptions of one client do not disturb each other", real, async () => 
     client.close();
   }
 });
+
+// A test that fails leaves its clients and servers open.
+after(() => endWithin(60, "its last test"));

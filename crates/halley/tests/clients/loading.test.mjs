@@ -14,6 +14,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { classic } from "./classic.mjs";
 import { until } from "./cluster.mjs";
+import { endWithin } from "./ending.mjs";
 import { SOURCE, browse } from "./pages.mjs";
 
 const MODULE = readFileSync(SOURCE, "utf8");
@@ -294,3 +295,6 @@ test("tabs share what one of them finds in a folder", needsBrowser("chromium"), 
     assert.equal(await page.evaluate("halley.tabs.leader === halley.tabs.id"), name === "one");
   }
 });
+
+// A test that fails leaves its clients and servers open.
+after(() => endWithin(60, "its last test"));

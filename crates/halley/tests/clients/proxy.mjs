@@ -1,10 +1,9 @@
 // Proxies before all nodes of a cluster, as Debian configures them: nginx and HAProxy.
-import { spawn } from "node:child_process";
-import { once } from "node:events";
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { until } from "./cluster.mjs";
+import { start } from "./ending.mjs";
 
 const NGINX = process.env.HALLEY_TEST_NGINX || "/usr/sbin/nginx";
 const HAPROXY = process.env.HALLEY_TEST_HAPROXY || "/usr/sbin/haproxy";
@@ -22,14 +21,14 @@ async function proxy(configure) {
   const file = join(folder, "proxy.conf");
   const { text, program, args } = configure(own, folder, file);
   writeFileSync(file, text);
-  const server = spawn(program, args, { stdio: "inherit" });
+  // nginx without its master process can miss a SIGTERM until the next connection.
+  const server = start(program, args, { stdio: "inherit" }, "SIGKILL");
   const url = `http://127.0.0.1:${own}`;
   await until(() => fetch(`${url}/v1/poll/a?wait=0`).then(({ ok }) => ok, () => false), () => `${program} answers`);
   return {
     url,
     async close() {
-      server.kill("SIGTERM");
-      await once(server, "exit");
+      await server.stop();
       rmSync(folder, { recursive: true, force: true });
     },
   };
