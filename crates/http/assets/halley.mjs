@@ -17,7 +17,6 @@ const TIMES = {
 
 const PASSING = /^(overloaded|no_leader|draining|unknown_outcome|aborted|rate_limited|request_timeout|internal)$/;
 
-/** The token is missing, or not good. */
 const UNAUTHENTICATED = "unauthenticated";
 const NO_TOKEN = { code: UNAUTHENTICATED, detail: "the page's function gave no token" };
 /** Why a connection ends whose token counts no more. */
@@ -242,6 +241,7 @@ class Socket {
     };
     this.ws.onmessage = ({ data }) => this.hear(parse(data), data);
     this.ws.onclose = () => this.end({});
+    this.ws.onerror = () => {}; // or the package `ws` throws
     wire.sockets.add(this);
   }
 
@@ -258,7 +258,7 @@ class Socket {
     if (this.ws.readyState === 1) this.ws.send(stringify(message));
   }
 
-  /** The token of a page's function: in a socket's address its refusal could not be read. */
+  /** A refusal of a token in the address could not be read. */
   show() {
     const { ask, token } = this.wire;
     if (ask && token) this.say({ id: this.shown = ++this.asked, token });
@@ -1166,7 +1166,7 @@ class Halley extends EventTarget {
   }
 }
 
-Halley.version = "1.1.5";
+Halley.version = "1.1.6";
 
 // module
 try { Halley.script = import.meta.url; } catch { /* without the try bundlers warn */ }

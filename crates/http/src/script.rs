@@ -65,6 +65,12 @@ static SIXTH: Release = Release {
     classic_only: CLASSIC_ONLY,
     files: LazyLock::new(|| SIXTH.files()),
 };
+static SEVENTH: Release = Release {
+    module: include_str!("../assets/1.1.5/halley.mjs"),
+    types: include_str!("../assets/1.1.5/halley.d.ts"),
+    classic_only: CLASSIC_ONLY,
+    files: LazyLock::new(|| SEVENTH.files()),
+};
 static CURRENT: Release = Release {
     module: include_str!("../assets/halley.mjs"),
     types: include_str!("../assets/halley.d.ts"),
@@ -144,11 +150,15 @@ pub(crate) fn scripts() -> impl Iterator<Item = (&'static str, Script)> {
         ("/halley/1.1.4/halley.mjs", &SIXTH, Module, Forever),
         ("/halley/1.1.4/halley.d.ts", &SIXTH, Types, Forever),
         ("/halley/1.1.4/halley.d.mts", &SIXTH, ModuleTypes, Forever),
-        // When the client changes, its number does, and this release stays in `assets/1.1.5`.
-        ("/halley/1.1.5/halley.js", &CURRENT, Classic, Forever),
-        ("/halley/1.1.5/halley.mjs", &CURRENT, Module, Forever),
-        ("/halley/1.1.5/halley.d.ts", &CURRENT, Types, Forever),
-        ("/halley/1.1.5/halley.d.mts", &CURRENT, ModuleTypes, Forever),
+        ("/halley/1.1.5/halley.js", &SEVENTH, Classic, Forever),
+        ("/halley/1.1.5/halley.mjs", &SEVENTH, Module, Forever),
+        ("/halley/1.1.5/halley.d.ts", &SEVENTH, Types, Forever),
+        ("/halley/1.1.5/halley.d.mts", &SEVENTH, ModuleTypes, Forever),
+        // When the client changes, its number does, and this release stays in `assets/1.1.6`.
+        ("/halley/1.1.6/halley.js", &CURRENT, Classic, Forever),
+        ("/halley/1.1.6/halley.mjs", &CURRENT, Module, Forever),
+        ("/halley/1.1.6/halley.d.ts", &CURRENT, Types, Forever),
+        ("/halley/1.1.6/halley.d.mts", &CURRENT, ModuleTypes, Forever),
     ]
     .into_iter()
     .map(|(path, release, form, lasting)| {
@@ -339,7 +349,11 @@ mod tests {
             tags("/halley/1.1.5"),
             ["\"98e0b4f15b90b499\"", "\"07ff6b96f37f3d8b\""]
         );
-        assert!(CURRENT.module.contains("\nHalley.version = \"1.1.5\";\n"));
+        assert_eq!(
+            tags("/halley/1.1.6"),
+            ["\"f84c8efc0d9d3e23\"", "\"1c93bddea5c7038d\""]
+        );
+        assert!(CURRENT.module.contains("\nHalley.version = \"1.1.6\";\n"));
     }
 
     #[test]

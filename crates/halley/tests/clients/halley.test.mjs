@@ -721,6 +721,21 @@ test("a stream that falls silent is begun anew where it stopped", async () => {
   server.close();
 });
 
+test("a socket that is refused, or closed before it opens, does not end the program", { skip: !TRANSPORTS.includes("ws") && "no WebSocket" }, async () => {
+  const asked = [];
+  const server = await node((request, response) => {
+    asked.push(request);
+    if (asked.length === 1) request.socket.destroy();
+    if (asked.length === 2) response.writeHead(502).end();
+  });
+  const client = new Halley({ nodes: server.url, transports: "ws", retry: QUICK });
+  client.subscribe("/a", () => {});
+  await until(() => asked.length >= 3, () => `${asked.length} attempts`);
+  client.close();
+  await until(() => asked[2].socket.destroyed, () => "the third attempt is given up");
+  server.close();
+});
+
 test("a slow handler pauses the connection and loses nothing", async () => {
   const server = await node((request, response) => {
     const since = new URL(request.url, "http://x").searchParams.get("since");
@@ -1828,7 +1843,7 @@ test("nodes serve the scripts that the documentation names", real, async () => {
   const source = readFileSync(SOURCE, "utf8");
   assert.equal(await served("halley/1/halley.mjs"), source);
   assert.equal(await served("halley/1/halley.js"), classic(source));
-  for (const name of ["", "halley/1.1.0/", "halley/1.1.1/", "halley/1.1.2/", "halley/1.1.3/", "halley/1.1.4/", "halley/1.1.5/"].flatMap((folder) => [`${folder}halley.js`, `${folder}halley.mjs`])) {
+  for (const name of ["", "halley/1.1.0/", "halley/1.1.1/", "halley/1.1.2/", "halley/1.1.3/", "halley/1.1.4/", "halley/1.1.5/", "halley/1.1.6/"].flatMap((folder) => [`${folder}halley.js`, `${folder}halley.mjs`])) {
     const text = await served(name);
     const integrity = `sha384-${createHash("sha384").update(text).digest("base64")}`;
     assert.ok(page.includes(`| \`/${name}\` | \`${integrity}\` |`), `${name} is ${integrity}`);

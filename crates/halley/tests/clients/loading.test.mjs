@@ -128,12 +128,7 @@ test("below a folder that the script came from, everything finds its way", async
 test("a WebSocket alone finds the folder, too", needs("ws"), async (context) => {
   const { WebSocket, WebSocketServer } = packages("ws");
   const own = globalThis.WebSocket;
-  globalThis.WebSocket = class extends WebSocket {
-    constructor(...given) {
-      super(...given);
-      this.on("error", () => {}); // which a browser's does not throw
-    }
-  };
+  globalThis.WebSocket = WebSocket;
   context.after(() => { globalThis.WebSocket = own; });
   const server = await site(context, { folder: "/events" });
   const sockets = new WebSocketServer({ noServer: true });
