@@ -205,6 +205,13 @@ async function node(onRequest) {
   return { url: `http://127.0.0.1:${server.address().port}`, close: () => server.close(server.closeAllConnections()) };
 }
 
+/** The same for tests that count requests: it keeps to itself the stream that a client opens after a second, as a trial. */
+function countingNode(onRequest) {
+  const isTrial = ({ url }) => /channel=%2F\d+(_\d+){3}$/.test(url);
+  return node((request, response, body) =>
+    (isTrial(request) ? line(response, { keepalive: true, cursor: "c0" }) : onRequest(request, response, body)));
+}
+
 /** What a subscriber's request asks for, wherever it says so. */
 function query({ url }, body) {
   const given = new URL(url, "http://x").searchParams;
@@ -269,7 +276,7 @@ test("where a node takes less at once, events go in smaller parts, and one that 
 
 test("handlers run one after the other, and the cursor is stored behind them", async () => {
   const asked = [];
-  const server = await node((request, response) => {
+  const server = await countingNode((request, response) => {
     asked.push(new URL(request.url, "http://x").searchParams.get("since"));
     line(response, { keepalive: true, cursor: "c0" }, envelope(1), envelope(2), envelope(3));
   });
@@ -349,7 +356,7 @@ test("what may be stored is not sent again after the computer has slept while a 
 
 test("a cursor that is foreign is told as a gap, and reading starts with what there is", async () => {
   const asked = [];
-  const server = await node((request, response) => {
+  const server = await countingNode((request, response) => {
     const since = new URL(request.url, "http://x").searchParams.get("since");
     asked.push(since);
     if (since === "old-1") {
@@ -416,7 +423,7 @@ test("mistakes are told at the call that makes them", () => {
 
 test("what is meant simply works, as does what worked before", async (context) => {
   const asked = [];
-  const server = await node((request, response) => {
+  const server = await countingNode((request, response) => {
     const { channels, since } = query(request);
     asked.push(`${channels} ${since}`);
     return line(response, { keepalive: true, cursor: "c0" }, envelope(1));
@@ -1144,7 +1151,7 @@ async function open(context, navigator, options, more) {
 async function publishing() {
   const streams = new Set();
   let last = 0;
-  const server = await node((request, response) => {
+  const server = await countingNode((request, response) => {
     const { since } = query(request);
     const from = since === "latest" ? last : Number(since.slice(1));
     line(response, { keepalive: true, cursor: `c${from}` }, ...Array.from({ length: last - from }, (_, n) => envelope(from + n + 1)));
@@ -1288,7 +1295,7 @@ test("a tab that others connect for is told of its connection, whenever it subsc
 
 test("a node on the same computer needs no network", async (context) => {
   let asked = 0;
-  const server = await node((request, response) => {
+  const server = await countingNode((request, response) => {
     asked += 1;
     line(response, { keepalive: true, cursor: "c0" });
     if (asked === 1) setTimeout(() => response.end(), 100);
@@ -1443,7 +1450,7 @@ function hear(client) {
 
 test("a page's function is asked once for all, and its token is in no address", async () => {
   const asked = [];
-  const server = await node((request, response, body) => {
+  const server = await countingNode((request, response, body) => {
     asked.push(`${request.url.split("?")[0]} ${shown(request)} ${request.url.includes("token")}`);
     if (Array.isArray(body)) return response.end(JSON.stringify(body.map(() => ({ offset: 1 }))));
     if (body) return setTimeout(() => response.end("{\"cursor\":\"c1\",\"events\":[]}"), body.wait && 5_000);
@@ -1835,6 +1842,8 @@ const real = { skip: !isThere && "neither HALLEY_BINARY nor HALLEY_NODES is set"
 let nodes;
 
 before(async () => { nodes = await cluster(); });
+// A test that fails leaves its clients and servers open.
+after(() => endWithin(60, "its last test"));
 after(() => nodes && nodes.stop());
 
 test("nodes serve the scripts that the documentation names", real, async () => {
@@ -2008,6 +2017,3 @@ test("subscriptions of one client do not disturb each other", real, async () => 
     client.close();
   }
 });
-
-// A test that fails leaves its clients and servers open.
-after(() => endWithin(60, "its last test"));

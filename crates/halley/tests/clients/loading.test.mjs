@@ -201,6 +201,8 @@ const BROWSERS = {
 const needsBrowser = (name) => (existsSync(BROWSERS[name]) ? needs("puppeteer-core") : { skip: `no ${BROWSERS[name]}` });
 
 const running = {};
+// A test that fails leaves its clients and servers open.
+after(() => endWithin(60, "its last test"));
 after(() => Promise.all(Object.values(running).map(async (browser) => (await browser).close())));
 
 /** A page of the browser `name`, which runs once for all tests. */
@@ -290,6 +292,3 @@ test("tabs share what one of them finds in a folder", needsBrowser("chromium"), 
     assert.equal(await page.evaluate("halley.tabs.leader === halley.tabs.id"), name === "one");
   }
 });
-
-// A test that fails leaves its clients and servers open.
-after(() => endWithin(60, "its last test"));
