@@ -32,6 +32,8 @@ const LONG: Duration = Duration::from_secs(10);
 const QUIET: Duration = Duration::from_secs(5);
 /// When a program is silent for so long, it is said that it goes on.
 const SILENT: Duration = Duration::from_secs(60);
+/// How the line ends that says so.
+pub(crate) const GOES_ON: &str = "s without a word; it goes on)";
 /// Lines that may wait to be shown.
 const LINES_WAITING: usize = 1_024;
 
@@ -112,10 +114,7 @@ pub(crate) fn run_and_show(
             Err(RecvTimeoutError::Timeout) => {
                 silent += QUIET;
                 if silent.as_secs().is_multiple_of(SILENT.as_secs()) {
-                    show(&format!(
-                        "({} s without a word; it goes on)",
-                        silent.as_secs()
-                    ));
+                    show(&format!("({} {GOES_ON}", silent.as_secs()));
                 }
             }
         }

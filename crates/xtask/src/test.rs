@@ -9,6 +9,7 @@
 )]
 
 mod background;
+mod deadline;
 pub(crate) mod parts;
 pub(crate) mod setup;
 mod tally;
@@ -20,10 +21,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::bail;
+use anyhow::{anyhow, bail};
+use rustix::process::getpid;
 
-use self::{background::Background, parts::Part, tally::Tally};
-use crate::run::run_and_follow;
+use self::{background::Background, deadline::Deadline, parts::Part, tally::Tally};
+use crate::run::{run_and_follow, target};
 
 /// Where Halley listens when nobody says otherwise. They are taken while tests run: no test may need them to be free.
 const USUAL_PORTS: [u16; 4] = [8080, 9090, 7400, 9100];
@@ -33,6 +35,11 @@ const LATER: &str = "cargo xtask long";
 
 /// How long all parts together may take with `--strict`, in minutes.
 const ALL_MINUTES: u64 = 60;
+/// After so many minutes `--strict` ends what still runs: CI would end it after 90, and not say what it was.
+const DEADLINE_MINUTES: u64 = 75;
+
+/// This very program, even if cargo has built another one in its place meanwhile.
+const ITSELF: &str = "/proc/self/exe";
 
 /// All tests, or some parts of them.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -43,9 +50,13 @@ pub(crate) struct Arguments {
     /// Shows the parts, and how long each takes on two cores.
     #[arg(long)]
     list: bool,
-    /// Fails for what had to be skipped, too, and when everything together takes more than an hour: for CI.
+    /// Fails for what had to be skipped, too, and when everything together takes more than an hour: for CI. What still runs
+    /// after 75 minutes is named and ended.
     #[arg(long)]
     strict: bool,
+    /// Runs `cargo xtask check`, too, on the processor time that the tests leave.
+    #[arg(long)]
+    check: bool,
 }
 
 /// One part, and what came of it.
@@ -66,6 +77,10 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         return Ok(());
     }
     let wanted = parts::wanted(&arguments.parts)?;
+    let time = Duration::from_secs(DEADLINE_MINUTES * 60);
+    let deadline = arguments.strict.then(|| Deadline::watch(getpid(), time));
+    let ended = || deadline.as_ref().and_then(Deadline::ended);
+    let check = arguments.check.then(|| Background::start(check()));
     setup::install(&wanted);
     let _taken: Vec<_> = USUAL_PORTS
         .iter()
@@ -76,6 +91,9 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let mut told: Vec<Told> = Vec::new();
     let mut background = BTreeMap::new();
     for (place, part) in wanted.iter().enumerate() {
+        if ended().is_some() {
+            break;
+        }
         println!(
             "\n== {} ({} of {}, about {} min): {}",
             part.name,
@@ -97,13 +115,43 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
             break;
         }
     }
-    report(&told, wanted.len(), arguments.strict)
+    let unchecked = check.and_then(|check| follow_check(check).err());
+    let mut failed = Vec::new();
+    failed.extend(report(&told, wanted.len(), arguments.strict).err());
+    failed.extend(unchecked);
+    failed.extend(ended().map(|programs| {
+        let programs = programs.join("\n");
+        anyhow!(
+            "after {DEADLINE_MINUTES} min these programs still ran, and were ended:\n{programs}"
+        )
+    }));
+    parts::all_good(&failed)
+}
+
+/// Waits for [`check`]. Its error has its last lines.
+fn follow_check(check: Background) -> anyhow::Result<()> {
+    println!("\n== check");
+    let start = Instant::now();
+    let mut tally = Tally::default();
+    let result = check.follow(|line| tally.hear(line));
+    println!("{} s of waiting for the check", start.elapsed().as_secs());
+    result.map_err(|error| {
+        let why: Vec<_> = tally.why().collect();
+        anyhow!("== why check failed\n{}\n{error:#}", why.join("\n"))
+    })
+}
+
+/// `cargo xtask check`, with a build directory of its own: cargo locks that, and the tests would wait.
+fn check() -> Command {
+    let mut itself = Command::new(ITSELF);
+    itself.arg("check");
+    itself.env("CARGO_TARGET_DIR", target().join("check"));
+    itself
 }
 
 /// A part as a process of its own, so that all its programs are heard, whatever they write to.
 fn process(part: &Part, strict: bool) -> Command {
-    // This very program, even if cargo has built another one in its place meanwhile.
-    let mut itself = Command::new("/proc/self/exe");
+    let mut itself = Command::new(ITSELF);
     itself.args(["run-part", part.name]);
     itself.args(strict.then_some("--strict"));
     itself
@@ -150,15 +198,17 @@ fn report(told: &[Told], wanted: usize, strict: bool) -> anyhow::Result<()> {
     let mut skipped = Vec::new();
     let mut failed = Vec::new();
     for told in told {
-        let name = told.part.name;
+        let (name, before) = (told.part.name, failed.len());
         skipped.extend(told.tally.skipped().map(|what| format!("{name}: {what}")));
         failed.extend(told.tally.failed().map(|test| format!("{name}: {test}")));
-        if !told.is_good && told.tally.failed().next().is_none() {
+        let unfinished = told.tally.unfinished().filter(|_| !told.is_good);
+        failed.extend(unfinished.map(|test| format!("{name}: {test} did not end")));
+        if !told.is_good && failed.len() == before {
             failed.push(format!("{name}: see above"));
         }
     }
     if told.len() < wanted {
-        skipped.push("every other part: what does not build cannot be tested".to_owned());
+        skipped.push("every other part: the build failed, or the time was over".to_owned());
     }
     for (title, lines) in [("skipped", &skipped), ("failed", &failed)] {
         if !lines.is_empty() {

@@ -4,6 +4,8 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use crate::run::GOES_ON;
+
 /// The word by which every program of tests tells what it does not test.
 pub(super) const SKIPPED: &str = "SKIPPED";
 
@@ -31,6 +33,8 @@ pub(super) struct Tally {
     skipped: BTreeSet<String>,
     last: VecDeque<String>,
     panics: Vec<String>,
+    /// Tests that were said to run for long, and have no result yet.
+    unfinished: BTreeSet<String>,
     /// Panics there were before the last lines.
     panicked: usize,
     /// Lines that still belong to the newest of them.
@@ -48,6 +52,11 @@ impl Tally {
         self.failed.iter().map(String::as_str)
     }
 
+    /// Tests that ran for long and never came to a result.
+    pub(super) fn unfinished(&self) -> impl Iterator<Item = &str> {
+        self.unfinished.iter().map(String::as_str)
+    }
+
     /// What was skipped, each with its reason.
     pub(super) fn skipped(&self) -> impl Iterator<Item = &str> {
         self.skipped.iter().map(String::as_str)
@@ -60,6 +69,10 @@ impl Tally {
 
     /// Takes the next line.
     pub(super) fn hear(&mut self, line: String) {
+        // Where a part hangs, these would take the place of its last lines.
+        if line.ends_with(GOES_ON) {
+            return;
+        }
         self.count(&line);
         self.last.push_back(line);
         if self.last.len() > LAST
@@ -76,6 +89,13 @@ impl Tally {
         }
         if is_begin(line) {
             self.running += 1;
+        }
+        if let Some((test, said)) = line.strip_prefix("test ").and_then(|it| it.split_once(' ')) {
+            if said.starts_with("has been running for") {
+                self.unfinished.insert(test.to_owned());
+            } else {
+                self.unfinished.remove(test);
+            }
         }
         let name = line.strip_prefix("    ").filter(|_| self.is_list);
         if let Some(name) = name.filter(|name| !name.trim().is_empty()) {
@@ -96,6 +116,7 @@ impl Tally {
             self.running = self.running.saturating_sub(1);
             if self.running == 0 {
                 self.passed += passed(result).unwrap_or(0);
+                self.unfinished.clear();
             }
         }
         if let Some((_, what)) = line.split_once(SKIPPED) {
@@ -164,7 +185,7 @@ fn passed(result: &str) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use super::{LAST, OF_PANIC, PANICS, Tally};
+    use super::{GOES_ON, LAST, OF_PANIC, PANICS, Tally};
 
     fn told(printed: impl IntoIterator<Item = String>) -> Tally {
         let mut tally = Tally::default();
@@ -224,6 +245,19 @@ mod tests {
         let failed = ["clients it comes in order"];
         assert_eq!(tally.failed().collect::<Vec<_>>(), failed);
         assert!(tally.panics.iter().any(|line| line == error[1]));
+    }
+
+    #[test]
+    fn a_part_that_hangs_keeps_its_last_lines_and_names_the_test() {
+        let printed = [
+            "test slow has been running for over 60 seconds",
+            "test hangs has been running for over 60 seconds",
+            "test slow ... ok",
+        ];
+        let silence = (0..2 * LAST).map(|_| format!("(60 {GOES_ON}"));
+        let tally = told(printed.map(str::to_owned).into_iter().chain(silence));
+        assert_eq!(tally.why().collect::<Vec<_>>(), printed);
+        assert_eq!(tally.unfinished().collect::<Vec<_>>(), ["hangs"]);
     }
 
     #[test]
