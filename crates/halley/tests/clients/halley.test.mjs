@@ -1369,11 +1369,12 @@ test("a publish that a node has not answered is not sent there again once the pa
 });
 
 test("publishes wait no longer than an outage", async (context) => {
-  context.mock.method(Math, "random", () => 0.9);
+  const random = context.mock.method(Math, "random", () => 0.9).mock;
   const asked = [];
   let works = false;
   const server = await node((request, response, body) => {
     asked.push(request.url);
+    random.resetCalls();
     if (!works) return request.socket.destroy();
     if (!body) return line(response, { keepalive: true, cursor: "c0" });
     return response.end(JSON.stringify(body.map(() => ({ offset: 1 }))));
@@ -1384,8 +1385,8 @@ test("publishes wait no longer than an outage", async (context) => {
     asked.length = 0;
     const { client, tell } = await open(context, { onLine: true }, { nodes: server.url, retry: slow });
     const published = client.publish("/a", 1);
-    await until(() => asked.length, () => type);
-    await new Promise((resolve) => setTimeout(resolve, 100));
+    // The second attempt comes at once. Then a pause is drawn.
+    await until(() => asked.length >= 2 && random.callCount(), () => type);
     works = true;
     const began = performance.now();
     if (type === "open") client.subscribe("/a", () => {});
