@@ -1,6 +1,6 @@
 //! The project's own chores: `cargo xtask check | fix | test | sim | bugs | chaos | fuzz | chart | program | image | k8s | npm | bench | long`.
 //!
-//! Invariant: `check` only reads; `fix` is its writing twin; `.ci/run` calls `test --strict --check`, and nothing that a developer
+//! Invariant: `check` only reads; `fix` is its writing twin; `.ci/run` calls `test` and `check`, and nothing that a developer
 //! cannot run alone.
 
 #![allow(

@@ -21,11 +21,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{anyhow, bail};
+use anyhow::bail;
 use rustix::process::getpid;
 
 use self::{background::Background, deadline::Deadline, parts::Part, tally::Tally};
-use crate::run::{run_and_follow, target};
+use crate::run::run_and_follow;
 
 /// Where Halley listens when nobody says otherwise. They are taken while tests run: no test may need them to be free.
 const USUAL_PORTS: [u16; 4] = [8080, 9090, 7400, 9100];
@@ -37,9 +37,6 @@ const LATER: &str = "cargo xtask long";
 const ALL_MINUTES: u64 = 60;
 /// After so many minutes `--strict` ends what still runs: CI would end it after 90, and not say what it was.
 const DEADLINE_MINUTES: u64 = 75;
-
-/// This very program, even if cargo has built another one in its place meanwhile.
-const ITSELF: &str = "/proc/self/exe";
 
 /// All tests, or some parts of them.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -54,9 +51,6 @@ pub(crate) struct Arguments {
     /// after 75 minutes is named and ended.
     #[arg(long)]
     strict: bool,
-    /// Runs `cargo xtask check`, too, on the processor time that the tests leave.
-    #[arg(long)]
-    check: bool,
 }
 
 /// One part, and what came of it.
@@ -80,7 +74,6 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let time = Duration::from_secs(DEADLINE_MINUTES * 60);
     let deadline = arguments.strict.then(|| Deadline::watch(getpid(), time));
     let ended = || deadline.as_ref().and_then(Deadline::ended);
-    let check = arguments.check.then(|| Background::start(check()));
     setup::install(&wanted);
     let _taken: Vec<_> = USUAL_PORTS
         .iter()
@@ -115,43 +108,18 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
             break;
         }
     }
-    let unchecked = check.and_then(|check| follow_check(check).err());
-    let mut failed = Vec::new();
-    failed.extend(report(&told, wanted.len(), arguments.strict).err());
-    failed.extend(unchecked);
-    failed.extend(ended().map(|programs| {
+    let tested = report(&told, wanted.len(), arguments.strict);
+    if let Some(programs) = ended() {
         let programs = programs.join("\n");
-        anyhow!(
-            "after {DEADLINE_MINUTES} min these programs still ran, and were ended:\n{programs}"
-        )
-    }));
-    parts::all_good(&failed)
-}
-
-/// Waits for [`check`]. Its error has its last lines.
-fn follow_check(check: Background) -> anyhow::Result<()> {
-    println!("\n== check");
-    let start = Instant::now();
-    let mut tally = Tally::default();
-    let result = check.follow(|line| tally.hear(line));
-    println!("{} s of waiting for the check", start.elapsed().as_secs());
-    result.map_err(|error| {
-        let why: Vec<_> = tally.why().collect();
-        anyhow!("== why check failed\n{}\n{error:#}", why.join("\n"))
-    })
-}
-
-/// `cargo xtask check`, with a build directory of its own: cargo locks that, and the tests would wait.
-fn check() -> Command {
-    let mut itself = Command::new(ITSELF);
-    itself.arg("check");
-    itself.env("CARGO_TARGET_DIR", target().join("check"));
-    itself
+        bail!("after {DEADLINE_MINUTES} min these programs still ran, and were ended:\n{programs}");
+    }
+    tested
 }
 
 /// A part as a process of its own, so that all its programs are heard, whatever they write to.
 fn process(part: &Part, strict: bool) -> Command {
-    let mut itself = Command::new(ITSELF);
+    // This very program, even if cargo has built another one in its place meanwhile.
+    let mut itself = Command::new("/proc/self/exe");
     itself.args(["run-part", part.name]);
     itself.args(strict.then_some("--strict"));
     itself

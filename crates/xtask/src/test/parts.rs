@@ -319,7 +319,7 @@ pub(crate) fn browsers(variables: &[(&str, String)]) -> anyhow::Result<Vec<Strin
     all_good(&failed).map(|()| skipped)
 }
 
-pub(super) fn all_good(failed: &[anyhow::Error]) -> anyhow::Result<()> {
+fn all_good(failed: &[anyhow::Error]) -> anyhow::Result<()> {
     if failed.is_empty() {
         return Ok(());
     }
