@@ -6,7 +6,7 @@
 //   HALLEY_TEST_CLIENTS a folder with node_modules that has `ws`, for a Node without a WebSocket of its own
 //   HALLEY_TEST_TSC     the TypeScript compiler, by default that folder's; without one the types are not checked
 import assert from "node:assert/strict";
-import { spawn, spawnSync } from "node:child_process";
+import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { once } from "node:events";
 import { copyFileSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -18,7 +18,7 @@ import { after, before, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { classic } from "./classic.mjs";
 import { PATIENCE, cluster, until } from "./cluster.mjs";
-import { endWithin } from "./ending.mjs";
+import { endWithin, start } from "./ending.mjs";
 
 const SOURCE = new URL("../../../http/assets/halley.mjs", import.meta.url);
 const EVENTS = 1_000;
@@ -526,7 +526,7 @@ test("a closed client lets its program end", async () => {
     client.subscribe("/a", () => {});
     setTimeout(() => client.close(), 1_500); // while it tries whether the stream is held back
     setTimeout(() => process.exit(1), 60_000).unref();`;
-  const [code] = await once(spawn(process.execPath, ["--input-type=module", "--eval", program], { stdio: "inherit" }), "exit");
+  const code = await start(process.execPath, ["--input-type=module", "--eval", program], { stdio: "inherit" }).ended;
   assert.equal(code, 0);
   server.close();
 });

@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn programs_are_named_and_ended_with_their_own_programs() {
-        let inner = "(sleep 120; echo survived) & echo started; wait";
+        let inner = "(sleep 120 & echo started; wait; echo survived) & wait";
         let mut shell = Command::new("sh");
         shell.args(["-c", &format!("sh -c '{inner}'; echo ended with $?")]);
         let mut shell = shell.stdout(Stdio::piped()).spawn().expect("a shell");
@@ -100,9 +100,6 @@ mod tests {
         let mut lines = output.lines().map_while(Result::ok);
         assert_eq!(lines.next().as_deref(), Some("started"));
         let parent = Pid::from_child(&shell);
-        while matches!(below(parent).len(), 1 | 2) {
-            thread::yield_now();
-        }
 
         let deadline = Deadline::watch(parent, Duration::ZERO);
         assert_eq!(lines.collect::<Vec<_>>(), ["ended with 137"]);
