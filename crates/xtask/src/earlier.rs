@@ -17,6 +17,18 @@ use crate::run::{of_all, run, target};
 const RELEASE: &str = "dc7df08";
 /// Where tests find the program.
 pub(crate) const VARIABLE: &str = "HALLEY_TEST_EARLIER";
+/// What that release optimises for its simulation. Here it serves a few events, and optimising would take half of the build.
+const NOT_OPTIMISED: [&str; 9] = [
+    "halley-env",
+    "halley-hub",
+    "halley-log",
+    "halley-replica",
+    "halley-shard",
+    "halley-store",
+    "halley-wire",
+    "openraft",
+    "tokio",
+];
 
 /// The program, built if it is not there yet; `None` where this copy of the repository has too little history.
 ///
@@ -51,6 +63,11 @@ pub(crate) fn program() -> anyhow::Result<Option<PathBuf>> {
     let built = std::path::absolute(target())?;
     let mut cargo = of_all("build");
     cargo.args(["--test", "probes", "--bin", "halley"]);
+    for package in NOT_OPTIMISED {
+        cargo.arg(format!(
+            "--config=profile.dev.package.{package}.opt-level=0"
+        ));
+    }
     run(cargo.current_dir(&source).env("CARGO_TARGET_DIR", &built))?;
     // Under its last name only when it is whole.
     let whole = folder.join("halley");
