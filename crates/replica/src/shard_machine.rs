@@ -83,7 +83,7 @@ struct FrozenShard(Shard);
 
 impl Frozen for FrozenShard {
     fn estimated_bytes(&self) -> u64 {
-        self.0.windows().bytes()
+        self.0.estimated_bytes()
     }
 
     fn write(&self, out: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {

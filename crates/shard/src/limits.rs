@@ -71,7 +71,7 @@ pub const SHARES_DEFAULT: u64 = 4;
 /// How long a client's stream is recognised that ended in order, in milliseconds of the shard's time: longer than any
 /// command of it can still be on its way.
 pub const ENDED_MS: u64 = 60 * 1000;
-/// Sessions that a shard remembers; beyond, new ones are refused.
+/// Sessions that a shard remembers; with so many, new ones are refused, and none may grow.
 pub const SESSIONS_MAX: usize = 1_000_000;
 /// Bytes of these, about; beyond, none may grow.
 pub const SESSIONS_BYTES_MAX: usize = 512 * 1024 * 1024;

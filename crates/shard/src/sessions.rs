@@ -187,7 +187,7 @@ pub(crate) struct Sessions {
     /// How many turns there were.
     pub(crate) turns: u64,
     /// About what they take.
-    bytes: usize,
+    pub(crate) bytes: usize,
     /// For how long this shard has been served while it had sessions.
     pub(crate) served_ms: u64,
     pub(crate) secret: Option<[u8; 16]>,

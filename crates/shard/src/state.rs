@@ -221,6 +221,12 @@ impl Shard {
         &self.windows
     }
 
+    /// About what its events, keys and sessions take, in bytes.
+    #[must_use]
+    pub fn estimated_bytes(&self) -> u64 {
+        self.windows.bytes() + self.keys.usage.total() + self.sessions.bytes as u64
+    }
+
     /// The stamp of the newest command: running time, which never goes back. Events tell [`Shard::now`].
     #[must_use]
     pub fn time(&self) -> Time {

@@ -368,3 +368,14 @@ fn changes_are_checked_as_they_are_read() {
         }
     }
 }
+
+/// A node goes by the estimate to tell whether its disk has room for a snapshot.
+#[test]
+fn a_snapshot_of_sessions_is_no_larger_than_estimated() {
+    let mut place = Place::new();
+    for id in 0..=u8::MAX {
+        place.change(SessionId([id; 16]), attach(&["/a", "/b/*"], &[1, 2]));
+    }
+    let (written, estimated) = (place.snapshot().len() as u64, place.shard.estimated_bytes());
+    assert!(written <= estimated, "{written} bytes, not {estimated}");
+}

@@ -69,7 +69,12 @@ impl Sessions {
             None => added.insert(Session::new(id)),
         };
         let (bytes, turn) = (resizes.then(|| session.bytes()), session.touched.turn);
-        let effect = session.change(change, next)?;
+        let effect = session.change(change, next);
+        if resizes {
+            // Spare room is not counted among its bytes.
+            session.subscriptions.shrink_to_fit();
+        }
+        let effect = effect?;
         if effect == Effect::Another {
             session.revision = next;
         }
@@ -124,7 +129,6 @@ impl Session {
                 }
                 if self.is_full() {
                     self.subscriptions.truncate(before);
-                    self.subscriptions.shrink_to_fit();
                     return Err(SessionOutcome::TooMany);
                 }
             }
@@ -212,6 +216,9 @@ mod tests {
                 changed.unwrap();
                 let each = sessions.all.iter().map(|session| session.bytes());
                 assert_eq!(sessions.bytes, each.sum::<usize>());
+                for Session { subscriptions, .. } in sessions.all.iter().map(Arc::as_ref) {
+                    assert_eq!(subscriptions.capacity(), subscriptions.len());
+                }
             }
         }
     }
