@@ -21,6 +21,8 @@ const FULL: [&str; 6] = [
 impl LogError {
     /// What is full where a command has waited too long to be sent to an upstream.
     pub const UNSENT: &'static str = "milliseconds in the queue to the upstream";
+    /// What is full where no more publishes may wait for a leader. Other nodes are not told so: they may find one elsewhere.
+    pub const LEADERLESS: &'static str = "bytes that wait for a leader";
 
     /// Whether there was no room for what is on its way to a shard; there is some as soon as others are answered.
     #[must_use]
@@ -29,7 +31,10 @@ impl LogError {
             Self::Overloaded { what, .. } => *what,
             _ => return false,
         };
-        matches!(what, "proposals" | "requests in flight" | Self::UNSENT)
+        matches!(
+            what,
+            "proposals" | "requests in flight" | Self::UNSENT | Self::LEADERLESS
+        )
     }
 
     /// Its bytes, for another node.

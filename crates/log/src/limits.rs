@@ -6,6 +6,8 @@ use std::time::Duration;
 pub const FEED_ENTRIES_MAX: usize = 65_536;
 /// Bytes of changes of a shard kept for followers, as retention counts events.
 pub const FEED_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Bytes of publishes that wait for a leader, on an edge or for one shard of a replica: more than the next leader takes at once.
+pub const LEADERLESS_BYTES_MAX: u64 = 32 * 1024 * 1024;
 /// Bytes after which one batch of a following ends; it has at least one message, which may be larger.
 pub const FOLLOW_BATCH_BYTES: usize = 256 * 1024;
 /// Changes looked at by one step of a following, so that the shard is not locked for longer.

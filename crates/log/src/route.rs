@@ -4,6 +4,8 @@
 //! same bytes; once an attempt may have been stored, the end is a reply that holds for every copy or
 //! [`LogError::UnknownOutcome`], never an error that says nothing was stored.
 
+mod leaderless;
+
 use std::{
     collections::BTreeMap,
     sync::{Mutex, MutexGuard},
@@ -14,6 +16,7 @@ use halley_env::Rng;
 use halley_shard::{Origin, ProducerId, Refusal, Reply, ShardId, Stamp};
 
 use crate::{LogError, backoff::Backoff, limits};
+pub use leaderless::{Charge, Leaderless};
 
 /// Where a submission may be sent: one of the caller's targets, counted from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -179,7 +179,23 @@ impl ShardLog for Replica {
         queued: Duration,
         _env: &'a Env,
     ) -> BoxFuture<'a, Vec<Result<Reply, LogError>>> {
-        Box::pin(self.node.submit_all(shard, commands, deadline, queued))
+        Box::pin(async move {
+            let mut results = self
+                .node
+                .submit_all(shard, commands, deadline, queued)
+                .await;
+            for result in &mut results {
+                // So the edge tries another replica.
+                if let Err(LogError::Overloaded {
+                    what: LogError::LEADERLESS,
+                    ..
+                }) = result
+                {
+                    *result = Err(LogError::NoLeader { shard });
+                }
+            }
+            results
+        })
     }
 
     fn follow(&self, shard: ShardId) -> Box<dyn Following> {

@@ -16,6 +16,7 @@ use halley_env::{BoxFuture, Clock, Env, Task};
 use halley_log::{
     FollowEnd, Following, LogError, ReadQuery,
     follow::{Down, Feed, Source},
+    route::Leaderless,
 };
 use halley_shard::{Interest, Revision, ShardId};
 use halley_store::GroupId;
@@ -42,6 +43,7 @@ pub(crate) struct Shard {
     pub(crate) group: Arc<Group>,
     pub(crate) packer: Arc<Packer>,
     pub(crate) turns: Turns,
+    pub(crate) leaderless: Leaderless,
     pub(crate) own_publishes: Arc<OwnPublishes>,
     /// The last term in which one of its entries found this node's disk full; 0 while it has room.
     pub(crate) full_in_term: AtomicU64,
@@ -149,6 +151,7 @@ impl Shard {
             group,
             packer,
             turns: Turns::default(),
+            leaderless: Leaderless::default(),
             own_publishes,
             full_in_term: AtomicU64::new(0),
             source,

@@ -54,6 +54,7 @@ impl<'a> Forwarding<'a> {
     /// Does with `commands` what their `route` says.
     async fn along(self, mut route: Route, commands: &'a [Bytes]) -> Results {
         let env = self.link.env();
+        let mut charge = self.link.leaderless.charge();
         let of_all = loop {
             if self.link.cluster() != Some(self.cluster) {
                 // What was asked of another history is not asked of this one.
@@ -67,6 +68,7 @@ impl<'a> Forwarding<'a> {
                         return replies.map(|reply| route.result_of(reply)).collect();
                     }
                     if outcomes.iter().any(|outcome| *outcome != outcomes[0]) {
+                        drop(charge);
                         return self.apart(&route, commands, &outcomes).await;
                     }
                     if let Some(Err(outcome)) = outcomes.pop() {
@@ -77,6 +79,9 @@ impl<'a> Forwarding<'a> {
                     break Err(LogError::NoMajority { shard: self.shard });
                 }
                 Action::SleepUntil(until) => {
+                    if let Err(error) = charge.admit(&route, commands) {
+                        break Err(error);
+                    }
                     let left = until.saturating_sub(env.clock.monotonic());
                     env.clock.sleep(left).await;
                 }

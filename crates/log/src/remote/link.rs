@@ -17,7 +17,7 @@ use tokio::sync::{Notify, futures::Notified};
 use tracing::{debug, error, info, warn};
 
 use super::{Upstream, UpstreamError, UpstreamStanding};
-use crate::{Cluster, LogError, backoff::Backoff, limits};
+use crate::{Cluster, LogError, backoff::Backoff, limits, route::Leaderless};
 
 /// How much longer than told an upstream may take to say that time is up.
 const GRACE: Duration = Duration::from_millis(250);
@@ -29,6 +29,7 @@ pub(super) struct Link {
     env: Env,
     state: Mutex<State>,
     changed: Notify,
+    pub(super) leaderless: Leaderless,
 }
 
 #[derive(Debug, Default)]
@@ -57,6 +58,7 @@ impl Link {
             env,
             state: Mutex::default(),
             changed: Notify::new(),
+            leaderless: Leaderless::default(),
         }
     }
 

@@ -109,17 +109,17 @@ impl Node {
         let (mut turn, targets) = (shard.turns.take(), self.targets(&shard));
         let place = |node: NodeId| targets.iter().position(|it| *it == node).map(Target);
         let mut known = shard.group.likely_leader();
-        let first = |known: Option<NodeId>| {
-            let first = known.and_then(place).or_else(|| place(self.me()));
-            first.unwrap_or(Target(0))
-        };
+        let here = place(self.me()).unwrap_or(Target(0));
+        let first = |known: Option<NodeId>| known.and_then(place).unwrap_or(here);
         let mut route = Route::new(id, targets.len(), first(known), began, deadline);
         // Nobody is tried twice on another's word before a wait: hints may be older than what they speak of.
         let mut tried: Vec<Target> = Vec::new();
+        let mut charge = shard.leaderless.charge();
         loop {
             match route.action(clock.monotonic()) {
                 Action::Done(result) => return result.map(|reply| vec![Ok(reply)]),
                 Action::SleepUntil(until) => {
+                    charge.admit(&route, &packet.commands)?;
                     // Nobody is to wait for one that cannot go to the leader.
                     let turn = (&mut turn, known.is_none_or(|it| place(it).is_some()));
                     known = self.pause(&shard, &route, turn, known, until).await?;

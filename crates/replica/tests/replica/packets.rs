@@ -3,7 +3,8 @@
 use std::{ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use halley_log::{LogError, ShardLog};
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use halley_log::{LogError, PublishError, ShardLog};
 use halley_shard::{
     ChannelName, Command, Content, IdempotencyKey, Origin, ProducerId, Publication, Reply, ShardId,
     Stamp, codec,
@@ -150,4 +151,50 @@ async fn any_replica_recalls_what_a_stream_has_stored_and_stores_nothing_by_that
     }
     submit_all(cluster.log(0), 301..400).await;
     cluster.assert_nobody_ended();
+}
+
+#[tokio::test(start_paused = true)]
+async fn publishes_that_wait_for_a_leader_are_bounded_in_bytes() {
+    const EACH_BYTES: usize = 64 * 1024;
+    let mut cluster = Cluster::three(82).await;
+    let leader = cluster.leader().await;
+    let (last, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.stop(other).await;
+    cluster.stop(leader).await;
+    // It misses its leader, and still hopes for a majority.
+    tokio::time::sleep(Duration::from_millis(3_000)).await;
+    let publication = Publication {
+        channel: ChannelName::parse("/a").expect("a name"),
+        content: Content {
+            data: vec![b'1'; EACH_BYTES].into(),
+            ..Content::default()
+        },
+        key: None,
+    };
+    let publisher = cluster.publisher(last);
+    // The second round finds the room that the first has left.
+    for round in 0..2 {
+        let mut waiting = FuturesUnordered::new();
+        for _ in 0..10 {
+            let publish = |_| publisher.publish(vec![publication.clone()], DEADLINE);
+            waiting.extend((0..100).map(publish));
+            let moment = Duration::from_millis(10);
+            while let Ok(Some(results)) = tokio::time::timeout(moment, waiting.next()).await {
+                let is_for_now =
+                    matches!(&results[0], Err(PublishError::Log(it)) if it.is_of_the_moment());
+                assert!(is_for_now, "{results:?}");
+            }
+        }
+        let mib = (waiting.len() * EACH_BYTES).div_ceil(1 << 20);
+        assert_eq!(mib, 32, "round {round}");
+        // Sessions have nobody who could slow down.
+        let (log, tick) = (cluster.log(last), codec::encode_command(&Command::Tick));
+        let env = cluster::env(0);
+        let ticks = log.submit_all(SHARD, vec![tick; 1_000], Duration::from_millis(50), &env);
+        let is_refused =
+            |it: &Result<_, LogError>| it.as_ref().is_err_and(LogError::is_of_the_moment);
+        assert!(!ticks.await.iter().any(is_refused));
+        let of_edge = log.submit_forwarded(SHARD, numbered(1..501), DEADLINE, DEADLINE, &env);
+        assert_eq!(of_edge.await[0], Err(LogError::NoLeader { shard: SHARD }));
+    }
 }

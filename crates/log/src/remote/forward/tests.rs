@@ -7,7 +7,9 @@ use std::{
 };
 
 use halley_env::{Clock, Env};
-use halley_shard::{ClusterId, Command, Refusal, Revision, ShardCount};
+use halley_shard::{
+    ChannelName, ClusterId, Command, Content, Publication, Refusal, Revision, ShardCount,
+};
 
 use super::*;
 use crate::{FollowEnd, RemoteLog, ShardLog as _, Upstream, UpstreamFollow, route::Minter};
@@ -199,5 +201,32 @@ async fn a_refusal_for_now_says_nothing_of_a_copy_that_had_no_answer() {
         let unknown = Err(LogError::UnknownOutcome);
         assert_eq!(results, [Ok(reply), unknown.clone(), unknown]);
         assert_eq!(packets, ["abc", "bc", "c"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn publishes_that_find_no_leader_wait_up_to_a_bound_unless_they_may_be_stored() {
+    let no_leader = LogError::NoLeader { shard: SHARD };
+    let (upstream, env) = (Arc::<Scripted>::default(), Env::system());
+    let log = RemoteLog::new(vec![upstream.clone()], env.clone());
+    let publication = Publication {
+        channel: ChannelName::parse("/a").unwrap(),
+        content: Content {
+            data: vec![b'1'; 1_000_000].into(),
+            ..Content::default()
+        },
+        key: None,
+    };
+    let publish = codec::encode_command(&Command::Publish {
+        stamp: Minter::new().mint(SHARD, env.rng.as_ref()),
+        publications: vec![publication],
+    });
+    for (error, waiting) in [(no_leader, 33), (LogError::UnknownOutcome, 40)] {
+        *upstream.answers.lock().unwrap() = vec![Err(error.clone().into()); 1_000].into();
+        let submit = |_| log.submit(SHARD, publish.clone(), Duration::from_millis(50));
+        let results = join_all((0..40).map(submit)).await;
+        let errors = results.into_iter().map(Result::unwrap_err);
+        let waited: Vec<_> = errors.filter(|it| !it.is_of_the_moment()).collect();
+        assert_eq!(waited, vec![error; waiting]);
     }
 }
