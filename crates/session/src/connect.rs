@@ -4,6 +4,7 @@
 //! and asks again, wherever, is given the same once more.
 
 mod begin;
+mod empty;
 mod quiet;
 
 use std::{sync::Arc, time::Duration};
@@ -292,8 +293,16 @@ impl Connecting {
         let greets = !self.asked.name.habits.acks && begin.from.is_none() && self.does_not_wait();
         if greets && record.session.is_some() {
             // If it were given something and did not hear it, nobody would know.
-            Box::pin(self.note_given(&begin, &Place::default())).await?;
-            return Ok(Err(Answered::default()));
+            if Box::pin(self.note_given(&begin, &Place::default())).await? {
+                return Ok(Err(Answered::default()));
+            }
+            // Another request was given something first.
+            return Ok(Ok(Box::new(Begun {
+                record,
+                as_of: begin.as_of,
+                settling: None,
+                by: By::Nothing(Box::new(Waited::Changed)),
+            })));
         }
         let settling = self.settling(&begin);
         if let (Some(quiet), Some(session)) = (&self.quiet, record.session.as_deref()) {
@@ -333,12 +342,10 @@ impl Connecting {
             Waited::Given(given, place) => (given, Some(place)),
             Waited::Over(place) => (Told::default(), place),
         };
-        let failed = !confirms && self.follows_a_failure(&record);
-        if begin.again && !confirms && place.is_none() {
-            // Nothing could be read, and an empty answer would confirm what may not have arrived.
-            return Err(LogError::UnknownOutcome.into());
-        }
         let Some(mut place) = place else {
+            if !confirms {
+                self.note_nothing(&record, &begin, settling).await?;
+            }
             return Ok(Some(self.nothing()));
         };
         // Whoever was only greeted is nowhere yet.
@@ -359,7 +366,7 @@ impl Connecting {
             return Ok(Some(answered));
         }
         let owes_no_more = !begin.as_of.is_empty() && !place.owes_gaps;
-        let is_quiet = answered.given.is_empty() && !failed && !owes_no_more;
+        let is_quiet = answered.given.is_empty() && !self.is_early(&record) && !owes_no_more;
         if is_quiet && !is_far(&record, &place) && !self.has_passed_erased(&record, &place) {
             self.seated.was = place.to_remember(begin.after);
             // The log will not speak against this answer.
@@ -371,6 +378,7 @@ impl Connecting {
             if let Some(settling) = &mut settling {
                 settling.settle().await;
             }
+            self.check_no_batch_since(&record).await?;
             return Ok(Some(answered));
         }
         if let Some(settling) = &mut settling {
@@ -494,7 +502,7 @@ impl Connecting {
         let changes = &self.kept.changes;
         match changes.make(self.asked.name.id, noted, env).await? {
             SessionOutcome::Done => Ok(true),
-            SessionOutcome::Passed => {
+            SessionOutcome::Passed | SessionOutcome::Ended => {
                 self.word = OwnWord::Refused;
                 Ok(false)
             }

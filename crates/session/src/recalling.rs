@@ -2,7 +2,7 @@
 //!
 //! Invariant: what another node has given or changed before the client asked is known, or noticed before anything is given.
 
-use halley_shard::{Places, Revision, SessionChange, limits::SESSION_MS};
+use halley_shard::{Places, Received, Revision, SessionChange, limits::SESSION_MS};
 
 use crate::{Refused, connect::Connecting, sessions::Record};
 
@@ -19,6 +19,11 @@ pub(crate) enum OwnWord {
 }
 
 impl Record {
+    /// When the request came whose batch the log has.
+    pub(crate) fn last_given(&self) -> Option<Received> {
+        Some(self.session.as_deref()?.given.as_ref()?.received)
+    }
+
     /// What the log has to be told so that a session lasts whose client is there, and whose name is so old.
     pub(crate) fn sign_of_life(&self, age_ms: u64) -> Result<Option<SessionChange>, Refused> {
         Ok(match &self.session {
@@ -66,12 +71,17 @@ impl Connecting {
                 return Err(Refused::Unknown);
             }
         }
-        let sign_of_life = record.sign_of_life(age_ms)?;
+        if let Some(change) = record.sign_of_life(age_ms)? {
+            kept.changes.tell(name.id, &change);
+        }
         let holds = record.session.as_ref().is_none_or(|session| session.holds);
         let waits = !name.habits.acks && self.asked.holds;
-        let holds = (waits && !holds).then_some(SessionChange::Hold);
-        for change in sign_of_life.into_iter().chain(holds) {
-            kept.changes.tell(name.id, &change);
+        if waits && !holds {
+            // Until the log knows that, a request that follows a failure counts as a receipt.
+            let noting = kept
+                .changes
+                .make(name.id, SessionChange::Hold, sessions.env());
+            Box::pin(noting).await?;
         }
         Ok(record)
     }

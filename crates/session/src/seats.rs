@@ -155,11 +155,14 @@ impl Seated {
     /// Whether its session has changed, if that was not asked before, or it would not have heard: only the newest who sits for a
     /// session does.
     pub(crate) fn has_changed(&self) -> bool {
+        !self.is_newest() || self.was_told()
+    }
+
+    /// Whether no later request of its session has come to this node.
+    pub(crate) fn is_newest(&self) -> bool {
         let state = self.seats.state();
         let newest = state.seats.get(&self.id);
-        let hears = newest.is_some_and(|seat| Arc::ptr_eq(seat, &self.seat));
-        drop(state);
-        !hears || self.was_told()
+        newest.is_some_and(|seat| Arc::ptr_eq(seat, &self.seat))
     }
 }
 

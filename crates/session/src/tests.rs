@@ -2,12 +2,14 @@
 
 mod clocks;
 mod cohort;
+mod giving_up;
 mod lagging;
 mod late;
 mod model;
 mod publishers;
 mod reloaded;
 mod standing;
+mod unheard;
 
 use std::{sync::Arc, time::Duration};
 

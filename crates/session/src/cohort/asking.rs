@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::{FutureExt as _, future::join_all};
 use halley_env::Clock;
 use halley_shard::{
-    Received, Revision, SessionOutcome,
+    Revision, SessionOutcome,
     limits::{REQUEST_BYTES_MAX, SESSION_CHANGES_MAX},
 };
 use tokio::sync::oneshot::error::TryRecvError;
@@ -155,7 +155,7 @@ impl<T> Cohort<T> {
             let record = self.record(number, head);
             let mut as_of = Box::pin(async move {
                 let record = record.await.ok();
-                let record = record.filter(|record| last_given(record) == after);
+                let record = record.filter(|record| record.last_given() == after);
                 (number, record.map(|record| record.as_of))
             });
             // A replica answers at once. On an edge each is a question to another node, and all are asked together.
@@ -194,9 +194,4 @@ impl<T> Cohort<T> {
         member.duty = Duty::Settle;
         self.wait(number);
     }
-}
-
-/// When the request came whose batch the log has.
-fn last_given(record: &Record) -> Option<Received> {
-    Some(record.session.as_deref()?.given.as_ref()?.received)
 }

@@ -92,7 +92,9 @@ impl Connecting {
         // What an older request was given since this one came, this one does not confirm.
         let is_later = given.received != confirmed;
         let again = is_same || is_later || self.follows_a_failure(record);
-        if given.received > received {
+        // A repeat may have its revision from an old copy. Where a clock is ahead, the client only repeats once more.
+        let is_repeated = is_same && is_later && given.received.node_ms > received.node_ms;
+        if given.received > received || is_repeated {
             return Err(LogError::UnknownOutcome.into());
         }
         let is_settled = given.from == given.to;
@@ -120,7 +122,7 @@ impl Connecting {
     }
 
     /// Whether the answer before this request did not arrive, of a client that keeps requests open otherwise.
-    pub(super) fn follows_a_failure(&self, record: &Record) -> bool {
+    fn follows_a_failure(&self, record: &Record) -> bool {
         let holds = record.session.as_ref().is_some_and(|session| session.holds);
         holds && self.does_not_wait()
     }

@@ -27,6 +27,8 @@ pub(super) struct Gate {
     away: Duration,
     /// How often it was asked which sessions have changed.
     looks: AtomicUsize,
+    /// Each command waits so long, and fails then or goes on.
+    commands: Mutex<Option<(Duration, Result<(), LogError>)>>,
 }
 
 /// Two nodes, the first of which is so far `away` from the log, and hears of nothing while its gate is closed.
@@ -36,11 +38,17 @@ pub(super) fn nodes_behind(away: Duration, settings: Settings) -> (Nodes, Arc<Ga
         away,
         ..Gate::default()
     });
-    let (log, env) = (nodes.each[1].hub().log(), nodes.each[1].env());
-    let far = Arc::new(Lagging(Arc::clone(log), Arc::clone(&gate)));
-    let hub = Hub::start(far, env.clone(), HubConfig::default());
-    nodes.each[0] = Sessions::new(hub, nodes.publisher.clone(), env.clone());
+    nodes.each[0] = node_behind(&nodes, &gate);
     (nodes, gate)
+}
+
+/// One more node over their log, which hears of nothing while `gate` is closed.
+pub(super) fn node_behind(nodes: &Nodes, gate: &Arc<Gate>) -> Sessions {
+    let (log, env) = (nodes.each[1].hub().log(), nodes.each[1].env());
+    let far = Arc::new(Lagging(Arc::clone(log), Arc::clone(gate)));
+    let publisher = Publisher::new(far.clone(), env.clone());
+    let hub = Hub::start(far, env.clone(), HubConfig::default());
+    Sessions::new(hub, publisher, env.clone())
 }
 
 impl Gate {
@@ -49,6 +57,10 @@ impl Gate {
         let (log, query) = (nodes.each[1].hub().log(), ReadQuery::Session(name.id));
         let now = log.read(ShardId::new(0), query, Revision::ZERO, LONG).await;
         *self.kept.lock().expect("a lock") = Some(now.expect("it is read"));
+    }
+
+    pub(super) fn delay_commands(&self, delay: Duration, then: Result<(), LogError>) {
+        *self.commands.lock().expect("a lock") = Some((delay, then));
     }
 
     async fn travel(&self) {
@@ -94,7 +106,14 @@ impl ShardLog for Lagging {
         command: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Reply, LogError>> {
-        self.0.submit(shard, command, deadline)
+        let delayed = self.1.commands.lock().expect("a lock").clone();
+        Box::pin(async move {
+            if let Some((delay, then)) = delayed {
+                tokio::time::sleep(delay).await;
+                then?;
+            }
+            self.0.submit(shard, command, deadline).await
+        })
     }
 
     fn follow(&self, shard: ShardId) -> Box<dyn Following> {

@@ -3,7 +3,7 @@
 use super::{lagging::nodes_behind, *};
 
 /// A session that confirms nothing, reads `/a` and has had one event of it, by its second request.
-async fn regular(nodes: &Nodes) -> Name {
+pub(super) async fn regular(nodes: &Nodes) -> Name {
     let name = nodes.open(false).await;
     nodes.subscribe(1, &name, &["/a"]).await;
     let greeted = nodes.connect(1, asked(&name, 1, 0, Duration::ZERO)).await;
@@ -13,7 +13,7 @@ async fn regular(nodes: &Nodes) -> Name {
     name
 }
 
-async fn told(
+pub(super) async fn told(
     nodes: &Nodes,
     (node, name): (usize, &Name),
     request: u64,

@@ -9,10 +9,11 @@ const CHANNELS: [&str; 6] = ["/a", "/b", "/c/a", "/c/b", "/d", "/e"];
 const PATTERNS: [&str; 3] = ["/c/*", "/*", "/**"];
 
 /// Numbers from a seed (splitmix64).
-struct Seeded(u64);
+#[derive(Debug)]
+pub(super) struct Seeded(pub(super) u64);
 
 impl Seeded {
-    fn below(&mut self, bound: usize) -> usize {
+    pub(super) fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
         mixed = (mixed ^ mixed >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -7,7 +7,7 @@ use super::*;
 
 /// One whose calendar follows the time of a test.
 #[derive(Debug)]
-struct Following(Arc<dyn Clock>);
+pub(super) struct Following(pub(super) Arc<dyn Clock>);
 
 impl Clock for Following {
     fn monotonic(&self) -> Duration {

@@ -1,0 +1,146 @@
+//! Clients that confirm nothing and give requests up, which go on waiting, among nodes that lag and stop. Seeded.
+
+use std::{
+    cell::{Cell, RefCell},
+    sync::Mutex,
+};
+
+use halley_env::Rng;
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+
+use super::{
+    lagging::{Gate, node_behind},
+    model::Seeded,
+    publishers::Following,
+    *,
+};
+
+const SEEDS: u64 = 60;
+const EVENTS: u64 = 12;
+
+#[derive(Debug)]
+struct SeededRng(Mutex<Seeded>);
+
+impl Rng for SeededRng {
+    fn fill(&self, bytes: &mut [u8]) {
+        let mut seeded = self.0.lock().expect("a lock");
+        bytes.fill_with(|| seeded.below(256) as u8);
+    }
+}
+
+struct Run {
+    nodes: Nodes,
+    rng: SeededRng,
+    asked: [RefCell<(Sessions, Arc<Gate>)>; 3],
+    /// Nothing fails any more.
+    is_calm: Cell<bool>,
+}
+
+fn start(nodes: &Nodes) -> (Sessions, Arc<Gate>) {
+    let gate = Arc::default();
+    (node_behind(nodes, &gate), gate)
+}
+
+impl Run {
+    fn new(seed: u64) -> Self {
+        let mut env = Env::system();
+        env.rng = Arc::new(SeededRng(Seeded(!seed).into()));
+        env.clock = Arc::new(Following(env.clock));
+        let nodes = nodes_on(
+            &env,
+            1 + u16::from(seed.is_multiple_of(2)),
+            Settings::default(),
+        );
+        Self {
+            asked: [(); 3].map(|()| start(&nodes).into()),
+            nodes,
+            rng: SeededRng(Seeded(seed).into()),
+            is_calm: false.into(),
+        }
+    }
+
+    fn up_to(&self, seconds: u64) -> Duration {
+        Duration::from_millis(1 + self.rng.below(seconds * 1_000))
+    }
+
+    fn fails(&self, one_in: u64) -> bool {
+        !self.is_calm.get() && self.rng.below(one_in) == 0
+    }
+
+    fn any_node(&self) -> &RefCell<(Sessions, Arc<Gate>)> {
+        &self.asked[self.rng.below(3) as usize]
+    }
+
+    async fn publish_and_disturb(&self) {
+        for event in 1..=EVENTS {
+            sleep(self.up_to(20)).await;
+            let node = self.any_node();
+            match self.fails(3) {
+                true => node.replace(start(&self.nodes)).0.leave(),
+                false => node.borrow().1.set_closed(self.fails(3)),
+            }
+            sleep(self.up_to(3)).await;
+            self.nodes.publish("/a", event).await;
+        }
+        self.asked
+            .iter()
+            .for_each(|node| node.borrow().1.set_closed(false));
+        self.is_calm.set(true);
+    }
+
+    /// What a client hears. After a failure Faye's `repeats` its request; CometD's sends a new one that does not wait.
+    async fn listen(&self, name: &Name, repeats: bool) -> Vec<String> {
+        let (mut heard, mut given_up) = (Vec::new(), Vec::new());
+        let mut next = asked(name, 1, 0, LONG);
+        for request in 2..1_000 {
+            let is_last = self.is_calm.get() && !next.wait.is_zero();
+            let lagging = Arc::clone(&self.any_node().borrow().1);
+            lagging.keep(&self.nodes, name).await;
+            self.nodes.publish("/other", request).await;
+            let (node, sent) = (self.any_node().borrow().0.clone(), next.clone());
+            let mut asking = JoinSet::new();
+            asking.spawn(async move { node.connect(sent).await });
+            let patience = if self.fails(3) {
+                self.up_to(5)
+            } else {
+                2 * LONG
+            };
+            let answered = timeout(patience, asking.join_next()).await.ok().flatten();
+            let answered = answered.and_then(|it| it.expect("no panic").ok());
+            given_up.push(asking);
+            if let Some(answered) = answered.filter(|_| !self.fails(5)) {
+                let mut new = words(&answered);
+                if is_last && new.is_empty() {
+                    break;
+                }
+                new.retain(|word| repeats || !answered.again || !heard.contains(word));
+                heard.extend(new);
+                next = asked(name, request, 0, LONG);
+            } else if !repeats {
+                next = asked(name, request, 0, Duration::ZERO);
+            }
+            if next.holds {
+                // As of a crowded tab.
+                next.is_alone = !self.fails(4);
+                next.wait = if next.is_alone { LONG } else { Duration::ZERO };
+            }
+            sleep(self.up_to(4)).await;
+        }
+        heard
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_event_is_heard_once_and_in_order() {
+    let all: Vec<_> = (1..=EVENTS).map(|event| format!("/a={event}")).collect();
+    for (seed, repeats) in (0..SEEDS).flat_map(|seed| [(seed, true), (seed, false)]) {
+        let run = Run::new(seed);
+        let name = run.nodes.open(false).await;
+        run.nodes.subscribe(1, &name, &["/a"]).await;
+        let (heard, ()) = tokio::join!(run.listen(&name, repeats), run.publish_and_disturb());
+        assert_eq!(heard, all, "seed {seed}, repeats: {repeats}");
+    }
+}
