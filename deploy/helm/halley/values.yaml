@@ -147,7 +147,7 @@ ingress:
   enabled: false
   className: ""
   # Controller whose settings for streams that stay open are added: `nginx`, `haproxy`, or empty. If HAProxy's controller refuses snippets,
-  # streamed events come up to 200 ms later.
+  # streamed events come up to 200 ms later, and Bayeux clients need `option abortonclose` set in another way.
   preset: ""
   annotations: {}
   # Required if it is enabled.

@@ -126,7 +126,7 @@ const proxies = {
   nginx: hasNginx && (() => nginx(nodes.nodes)),
   "nginx as documented": hasNginx && (() => nginx(nodes.nodes, "", UPGRADES)),
   haproxy: hasHaproxy && (() => haproxy(nodes.nodes)),
-  "haproxy as documented": hasHaproxy && (() => haproxy(nodes.nodes, "option http-no-delay")),
+  "haproxy as documented": hasHaproxy && (() => haproxy(nodes.nodes, "option http-no-delay\n  option abortonclose")),
 };
 const transports = { poll: polled, jsonp: polled, sse: streamed, stream: streamed, multipart: streamed, iframe: streamed, ws: streamed };
 async function through([proxy, start]) {

@@ -10,7 +10,7 @@
     "nginx.ingress.kubernetes.io/proxy-buffering" "off")
   "haproxy" (dict
     "haproxy.org/timeout-server" "1h"
-    "haproxy.org/backend-config-snippet" "option http-no-delay") }}
+    "haproxy.org/backend-config-snippet" "option http-no-delay\noption abortonclose") }}
 {{- $byTLS := dict "" dict
   "nginx" (dict "nginx.ingress.kubernetes.io/backend-protocol" "HTTPS")
   "haproxy" (dict "haproxy.org/server-ssl" "true") }}
