@@ -107,6 +107,7 @@ impl Follower {
     }
 
     async fn follow(&self, following: &mut dyn Following, moved: &mut bool) -> Over {
+        let mut held_back = None;
         loop {
             let (turnover, due) = self.copy.turn_over();
             if turnover.overgrown {
@@ -121,40 +122,45 @@ impl Follower {
             }
             tokio::select! {
                 biased;
-                batch = following.next() => {
-                    // The log changes its cluster before it lets anything of the new one through.
-                    if self.shared.log().cluster().is_some_and(|now| now != self.cluster.cluster()) {
-                        return Over::OtherCluster;
-                    }
-                    match batch {
-                        Ok(batch) => {
-                            let is_current = self.learn_first(&batch).await;
-                            self.copy.receive(batch);
-                            if is_current {
-                                self.copy.note_current();
-                            }
-                        }
-                        Err(end) => return Over::Ended(end),
-                    }
-                    *moved = true;
-                }
+                taken = self.take(following, &mut held_back) => match taken {
+                    Ok(()) => *moved = true,
+                    Err(over) => return over,
+                },
                 () = self.copy.work() => {}
                 () = self.due(due) => {}
             }
         }
     }
 
-    /// Waits, where this node was cut off and `batch` has events that came meanwhile, until it knows what else has.
-    /// Whether it knows then.
-    async fn learn_first(&self, batch: &[Down]) -> bool {
-        if !self.shared.config().stays_current {
-            return false;
+    /// Gives the copy its next batch. Where this node was cut off, one with events that came meanwhile is `held_back` until the
+    /// node knows what else has. Cancel-safe, so that interests are given up in that time too.
+    async fn take(
+        &self,
+        following: &mut dyn Following,
+        held_back: &mut Option<Vec<Down>>,
+    ) -> Result<(), Over> {
+        let (log, stays_current) = (self.shared.log(), self.shared.config().stays_current);
+        if held_back.is_none() {
+            let batch = following.next().await;
+            // The log changes its cluster before it lets anything of the new one through.
+            if log
+                .cluster()
+                .is_some_and(|now| now != self.cluster.cluster())
+            {
+                return Err(Over::OtherCluster);
+            }
+            *held_back = Some(batch.map_err(Over::Ended)?);
         }
-        let log = self.shared.log();
-        if !log.is_current() && self.copy.is_newer(batch) {
+        let is_newer = |batch| self.copy.is_newer(batch);
+        if stays_current && !log.is_current() && held_back.as_deref().is_some_and(is_newer) {
             log.current().await;
         }
-        log.is_current()
+        let is_current = stays_current && log.is_current();
+        self.copy.receive(held_back.take().unwrap_or_default());
+        if is_current {
+            self.copy.note_current();
+        }
+        Ok(())
     }
 
     fn due(&self, due: Option<Duration>) -> BoxFuture<'static, ()> {

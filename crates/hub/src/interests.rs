@@ -4,11 +4,7 @@
 //! and unanswered. So a `Held` always answers the newest asking, and no window that the upstream believes
 //! to be here is dropped.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use halley_shard::{ChannelName, ChannelPattern, Interest};
 
@@ -25,8 +21,8 @@ pub(crate) struct Interests {
     patterns: BTreeMap<Box<str>, Slot>,
     /// New ones, not asked for yet.
     wanted: Vec<Arc<Entry>>,
-    /// Asked for, not held yet.
-    asked: BTreeSet<Interest>,
+    /// Asked for, not held yet; by their texts.
+    asked: BTreeMap<String, Interest>,
     /// Without readers, by the order in which they became so, with the time at which each is given up.
     lingering: BTreeMap<u64, (Duration, Arc<Entry>)>,
     lingered: u64,
@@ -119,7 +115,8 @@ impl Interests {
             .drain(..)
             .map(|entry| entry.interest().clone())
             .collect();
-        self.asked.extend(add.iter().cloned());
+        let by_text = |interest: &Interest| (interest.as_str().to_owned(), interest.clone());
+        self.asked.extend(add.iter().map(by_text));
         let overgrown = self.leaving.len() > LEAVING_MAX;
         Turnover {
             remove,
@@ -151,23 +148,25 @@ impl Interests {
 
     /// Whether what is asked for and unanswered may share a channel with `interest`.
     fn overlaps_asked(&self, interest: &Interest) -> bool {
-        match interest {
+        let prefix = match interest {
+            _ if self.asked.is_empty() => return false,
             Interest::Channel(name) => {
-                let patterns = self.asked.iter().rev();
-                patterns
-                    .take_while(|asked| matches!(asked, Interest::Pattern(_)))
-                    .any(|asked| asked.matches(name))
+                return ChannelPattern::find_over(name, |text| self.asked.get(text)).is_some();
             }
-            Interest::Pattern(_) => self.asked.iter().any(|asked| match asked {
-                Interest::Channel(name) => interest.matches(name),
-                Interest::Pattern(_) => true,
-            }),
-        }
+            Interest::Pattern(pattern) => pattern.prefix(),
+        };
+        let mut above = prefix
+            .match_indices('/')
+            .map(|(end, _)| format!("{}/**", &prefix[..end]));
+        let below = self.asked.range(prefix.to_owned()..);
+        let mut below = below.take_while(|(text, _)| text.starts_with(prefix));
+        above.any(|text| self.asked.contains_key(&text))
+            || below.any(|(_, asked)| interest.covers(asked))
     }
 
     /// Everything of `interest` is here; `None` when nobody asked for it.
     pub(crate) fn held(&mut self, interest: &Interest) -> Option<Arc<Entry>> {
-        self.asked.remove(interest);
+        self.asked.remove(interest.as_str());
         self.answered = true;
         let slot = self.slot(interest)?;
         slot.entry.hold(true);

@@ -170,3 +170,26 @@ fn a_channel_finds_itself_and_its_patterns() {
             .any(|entry| entry.touched_after(Revision::ZERO))
     );
 }
+
+#[test]
+fn an_interest_stays_only_for_one_on_its_way_that_shares_a_channel() {
+    let channels = ["/a", "/a/b", "/a/b/c", "/ab", "/ab/c", "/b/c"].map(channel);
+    let patterns = ["/*", "/**", "/a/*", "/a/**", "/a/b/*", "/ab/**", "/b/*"].map(pattern);
+    let all = [&channels[..], &patterns].concat();
+    for leaves in &all {
+        for comes in all.iter().filter(|comes| *comes != leaves) {
+            let mut interests = Interests::default();
+            let (entry, place) = read(&mut interests, leaves);
+            interests.leave(&entry, place, at(30));
+            interests.join(comes, &Signal::default());
+            interests.turn_over(at(0));
+            let stays = interests.turn_over(at(31)).remove.is_empty();
+            let is_shared = |channel| leaves.covers(channel) && comes.covers(channel);
+            assert_eq!(
+                stays,
+                channels.iter().any(is_shared),
+                "{leaves:?} {comes:?}"
+            );
+        }
+    }
+}

@@ -72,6 +72,22 @@ async fn a_node_that_was_cut_off_learns_what_was_decided_before_it_passes_on_a_n
     assert_eq!(words(&read(&mut reader, 1).await), ["/a:2"]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_node_that_holds_events_back_still_gives_up_what_nobody_reads() {
+    let source = Source::new(1, 1);
+    let link = Link::to(&source);
+    let hub = hub(&link);
+    let mut reader = subscribe(&hub, &[channel("/a")], Since::Latest).await;
+    drop(subscribe(&hub, &[channel("/b")], Since::Latest).await);
+    link.cut_off(true);
+    source.publish("/a");
+    tokio::time::sleep(2 * LINGER).await;
+    assert_eq!(link.asked().pop(), Some((vec![], vec![channel("/b")])));
+    nothing_comes(&mut reader).await;
+    link.cut_off(false);
+    assert_eq!(words(&read(&mut reader, 1).await), ["/a:1"]);
+}
+
 async fn ahead(link: &Arc<Link>, source: &Source) -> (Hub, Subscription) {
     let hub = hub(link);
     let _warm = subscribe(&hub, &[channel("/a")], Since::Latest).await;
