@@ -86,6 +86,8 @@ pub(crate) const SOCKET_KEY_WAITS_MAX: Duration = Duration::from_millis(DEDUPE_M
 pub(crate) const SOCKET_LAST_WRITE_TIME: Duration = Duration::from_secs(1);
 /// Bytes that are read of a WebSocket at a time.
 pub(crate) const SOCKET_BUFFER_BYTES: usize = 4 * 1024;
+/// The largest message that is written through the buffer which a WebSocket keeps.
+pub(crate) const SOCKET_KEPT_BYTES: usize = 2 * 1024;
 /// The same of one with CometD's or Faye's client, which says little at a time, and keeps them.
 pub(crate) const BAYEUX_BUFFER_BYTES: usize = 1024;
 /// Bytes of a message that is read of such a client, if only to be refused.

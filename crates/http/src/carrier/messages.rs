@@ -16,10 +16,10 @@ use tokio_tungstenite::{
     },
 };
 
-use super::websocket::frames::Watched;
+use super::websocket::frames::{self, Watched};
 use crate::{
     front::Front,
-    limits::{LINGER_TIME, SOCKET_LAST_WRITE_TIME},
+    limits::{LINGER_TIME, SOCKET_KEPT_BYTES, SOCKET_LAST_WRITE_TIME},
     meters,
 };
 
@@ -78,12 +78,6 @@ pub(crate) async fn send<S: Duplex>(
     message: Option<Message>,
     (front, patience): (&Front, Duration),
 ) -> Result<(), Closing> {
-    let sending = async {
-        match message {
-            Some(message) => messages.send(message).await,
-            None => messages.flush().await,
-        }
-    };
     let clock = &front.env().clock;
     let goes_down = async {
         front.drain().begins().await;
@@ -91,10 +85,30 @@ pub(crate) async fn send<S: Duplex>(
     };
     tokio::select! {
         biased;
-        sent = sending => sent.map_err(|_| Closing::Gone),
+        sent = write(messages, message) => sent.map_err(|_| Closing::Gone),
         () = clock.sleep(patience) => Err(Closing::Slow),
         () = goes_down => Err(Closing::Slow),
     }
+}
+
+/// A large message goes past tungstenite, whose buffer would stay as large for as long as the socket is open.
+async fn write<S: Duplex>(
+    messages: &mut Messages<S>,
+    message: Option<Message>,
+) -> Result<(), Error> {
+    match message {
+        Some(Message::Text(text))
+            if text.len() > SOCKET_KEPT_BYTES && !messages.get_ref().closes() =>
+        {
+            messages.flush().await?;
+            let mut frame = Vec::new();
+            frames::text(text.as_bytes(), &mut frame);
+            messages.get_mut().write_first(frame.into());
+        }
+        Some(message) => messages.feed(message).await?,
+        None => {}
+    }
+    messages.flush().await
 }
 
 /// Whether all that was read are whole messages, and all that was sent is written: others can take over.
@@ -133,6 +147,32 @@ pub(crate) async fn close<S: Duplex>(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_large_message_needs_no_buffer_and_keeps_its_turn() {
+        let (here, there) = tokio::io::duplex(100);
+        let small = WebSocketConfig::default()
+            .write_buffer_size(0)
+            .max_write_buffer_size(1_000);
+        let here = Watched::new(here, &[]);
+        let mut node = WebSocketStream::from_raw_socket(here, Role::Server, Some(small)).await;
+        let mut client = WebSocketStream::from_raw_socket(there, Role::Client, None).await;
+        let sent = [500, 70_000, 60_000, 1].map(|bytes| text(vec![b'1'; bytes]));
+        let writing = async {
+            node.feed(sent[0].clone()).await.expect("it is begun");
+            for message in &sent[1..] {
+                write(&mut node, Some(message.clone()))
+                    .await
+                    .expect("it is written");
+            }
+        };
+        let reading = client.by_ref().take(sent.len()).map(Result::unwrap);
+        assert_eq!(tokio::join!(writing, reading.collect::<Vec<_>>()).1, sent);
+        client.close(None).await.expect("it is written");
+        assert!(matches!(node.next().await, Some(Ok(Message::Close(_)))));
+        let late = write(&mut node, Some(sent[1].clone())).now_or_never();
+        assert!(matches!(late, Some(Err(_))));
+    }
 
     #[test]
     fn a_text_does_not_keep_the_buffer_that_it_came_in() {

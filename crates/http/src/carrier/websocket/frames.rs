@@ -8,7 +8,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use bytes::{Buf as _, Bytes};
+use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_tungstenite::tungstenite::protocol::frame::{
     Frame, FrameHeader,
@@ -94,6 +94,8 @@ struct Place {
     is_open: bool,
     /// These are no frames.
     is_broken: bool,
+    /// One of them closes the socket.
+    closes: bool,
 }
 
 impl Place {
@@ -115,6 +117,7 @@ impl Place {
             match FrameHeader::parse(&mut Cursor::new(&self.head[..self.headed])) {
                 Ok(Some((frame, length))) => {
                     (self.headed, self.left) = (0, length);
+                    self.closes |= frame.opcode == OpCode::Control(Control::Close);
                     if matches!(frame.opcode, OpCode::Data(_)) {
                         self.is_open = !frame.is_final;
                     }
@@ -160,6 +163,11 @@ impl<S> Watched<S> {
         self.place.is_between()
     }
 
+    /// Whether its client has begun to close it: no message may follow the answer to that.
+    pub(crate) fn closes(&self) -> bool {
+        self.place.closes
+    }
+
     pub(crate) fn into_inner(self) -> S {
         self.stream
     }
@@ -185,7 +193,8 @@ impl<S: AsyncWrite + Unpin> Watched<S> {
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
-            self.first.advance(written);
+            // Unlike `advance`, this frees the bytes with the last of them.
+            self.first = self.first.slice(written..);
         }
         Poll::Ready(Ok(()))
     }
