@@ -5,6 +5,7 @@
 
 mod begin;
 mod empty;
+mod numbered;
 mod quiet;
 
 use std::{sync::Arc, time::Duration};
@@ -104,6 +105,18 @@ struct Begun {
     as_of: Places,
     settling: Option<Box<Settling>>,
     by: By,
+}
+
+impl Begun {
+    /// For nothing but a newer record: another request was given something first.
+    fn overtaken(record: Record) -> Box<Self> {
+        Box::new(Self {
+            record,
+            as_of: Places::new(),
+            settling: None,
+            by: By::Nothing(Box::new(Waited::Changed)),
+        })
+    }
 }
 
 impl Drop for Connecting {
@@ -280,6 +293,9 @@ impl Connecting {
             record => record?,
         };
         self.is_known = true;
+        if self.is_late(&record) {
+            return Ok(Err(self.nothing()));
+        }
         self.leaves_behind = self.forgets(&record);
         let mut begin = self.begin(&record)?;
         let shards = usize::from(self.sessions.cluster()?.shards.get());
@@ -290,19 +306,17 @@ impl Connecting {
             let interests: Vec<_> = interests.collect();
             begin.as_of = self.sessions.starts(&interests).await?;
         }
+        if begin.again && self.is_numbered() {
+            let answered = Box::pin(self.answer_again(&record, &begin)).await?;
+            return Ok(answered.map_or_else(|| Ok(Begun::overtaken(record)), Err));
+        }
         let greets = !self.asked.name.habits.acks && begin.from.is_none() && self.does_not_wait();
-        if greets && record.session.is_some() {
+        if (greets || self.is_first_numbered(&record)) && record.session.is_some() {
             // If it were given something and did not hear it, nobody would know.
             if Box::pin(self.note_given(&begin, &Place::default())).await? {
                 return Ok(Err(Answered::default()));
             }
-            // Another request was given something first.
-            return Ok(Ok(Box::new(Begun {
-                record,
-                as_of: begin.as_of,
-                settling: None,
-                by: By::Nothing(Box::new(Waited::Changed)),
-            })));
+            return Ok(Ok(Begun::overtaken(record)));
         }
         let settling = self.settling(&begin);
         if let (Some(quiet), Some(session)) = (&self.quiet, record.session.as_deref()) {
@@ -366,7 +380,7 @@ impl Connecting {
             return Ok(Some(answered));
         }
         let owes_no_more = !begin.as_of.is_empty() && !place.owes_gaps;
-        let is_quiet = answered.given.is_empty() && !self.is_early(&record) && !owes_no_more;
+        let is_quiet = answered.given.is_empty() && !self.notes_empty(&record) && !owes_no_more;
         if is_quiet && !is_far(&record, &place) && !self.has_passed_erased(&record, &place) {
             self.seated.was = place.to_remember(begin.after);
             // The log will not speak against this answer.

@@ -16,6 +16,8 @@ const REPLAYS: u8 = 4;
 const OPEN_BYTES: usize = 1 + 1 + 4 + 16;
 /// Of a proof of 32 bytes.
 const PROOF_BYTES: usize = 8;
+/// What begins the id of a session whose client numbers its requests. A random id does so once in four billion.
+const NUMBERED: [u8; 4] = *b"nmbr";
 
 /// What a client does by itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -60,6 +62,19 @@ impl Name {
             habits,
             born_s: u32::try_from(now_ms / 1_000).unwrap_or(u32::MAX),
         }
+    }
+
+    /// The same for a client that numbers its requests.
+    pub(crate) fn numbered(mut self) -> Self {
+        self.id.0[..NUMBERED.len()].copy_from_slice(&NUMBERED);
+        self.habits.repeats = true;
+        self
+    }
+
+    /// Whether it was given by [`Sessions::open_numbered`](crate::Sessions::open_numbered).
+    #[must_use]
+    pub fn is_numbered(&self) -> bool {
+        self.habits.repeats && self.id.0.starts_with(&NUMBERED)
     }
 
     /// How long ago it was given, in milliseconds.

@@ -2,7 +2,7 @@
 //!
 //! Invariant: what another node has given or changed before the client asked is known, or noticed before anything is given.
 
-use halley_shard::{Places, Received, Revision, SessionChange, limits::SESSION_MS};
+use halley_shard::{Given, Places, Received, Revision, SessionChange, limits::SESSION_MS};
 
 use crate::{Refused, connect::Connecting, sessions::Record};
 
@@ -19,9 +19,14 @@ pub(crate) enum OwnWord {
 }
 
 impl Record {
+    /// The batch that the log has.
+    pub(crate) fn given(&self) -> Option<&Given> {
+        self.session.as_deref()?.given.as_ref()
+    }
+
     /// When the request came whose batch the log has.
     pub(crate) fn last_given(&self) -> Option<Received> {
-        Some(self.session.as_deref()?.given.as_ref()?.received)
+        Some(self.given()?.received)
     }
 
     /// What the log has to be told so that a session lasts whose client is there, and whose name is so old.

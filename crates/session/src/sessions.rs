@@ -281,12 +281,24 @@ impl Sessions {
     /// # Errors
     /// [`Refused::Level`], or the log cannot be asked.
     pub async fn open(&self, habits: Habits) -> Result<String, Refused> {
+        self.open_as(habits, |name| name).await
+    }
+
+    /// The same for a client that counts its messages in base 36, and repeats each under its number until it has an answer.
+    ///
+    /// # Errors
+    /// As of [`Sessions::open`].
+    pub async fn open_numbered(&self, habits: Habits) -> Result<String, Refused> {
+        self.open_as(habits, Name::numbered).await
+    }
+
+    async fn open_as(&self, habits: Habits, marked: fn(Name) -> Name) -> Result<String, Refused> {
         self.check_level()?;
         let prover = self.0.numbers.prover().await?;
         let own_ms = self.0.env.clock.wall_ms();
         // A clock that is behind would make it old already.
         let now_ms = own_ms.max(self.shared_ms().unwrap_or_default());
-        Ok(Name::new(habits, &self.0.env, now_ms).write(&prover))
+        Ok(marked(Name::new(habits, &self.0.env, now_ms)).write(&prover))
     }
 
     /// The shards' time, as far as it has come here: the same for all nodes.

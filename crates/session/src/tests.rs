@@ -6,6 +6,7 @@ mod giving_up;
 mod lagging;
 mod late;
 mod model;
+mod numbered;
 mod publishers;
 mod reloaded;
 mod standing;
@@ -96,6 +97,13 @@ impl Nodes {
             ..Habits::default()
         };
         let name = self.each[0].open(habits).await.expect("a name");
+        self.each[1].find(&name).await.expect("every node knows it")
+    }
+
+    /// As Faye's client does.
+    async fn open_numbered(&self) -> Name {
+        let name = self.each[0].open_numbered(Habits::default()).await;
+        let name = name.expect("a name");
         self.each[1].find(&name).await.expect("every node knows it")
     }
 

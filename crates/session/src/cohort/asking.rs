@@ -78,6 +78,7 @@ impl<T> Cohort<T> {
             && (1..=REQUEST_BYTES_MAX).contains(&request.len())
             && shown == member.number
             && (acks || request != last)
+            && !member.connecting.was_sent_after(request)
             && !member.connecting.seated.seat.has_any();
         let follows = follows(last, request);
         if !is_usual || !member.is_noted() {
@@ -191,7 +192,9 @@ impl<T> Cohort<T> {
         if is_own_word {
             connecting.word = OwnWord::Taken;
         }
-        member.duty = Duty::Settle;
+        if !connecting.is_numbered() {
+            member.duty = Duty::Settle;
+        }
         self.wait(number);
     }
 }

@@ -92,6 +92,9 @@ impl Connecting {
     /// Where its client is and what it wants, by the record that its kind was found by, if it only wants what follows.
     fn wants(&mut self) -> Option<(Record, Begin, Wants)> {
         let record = self.looked.as_deref()?.as_ref().ok()?.clone();
+        if self.is_late(&record) || self.is_first_numbered(&record) {
+            return None;
+        }
         let begin = self.begin(&record).ok()?;
         let shards = usize::from(self.sessions.cluster().ok()?.shards.get());
         let owes_gaps = begin.from.as_ref().is_some_and(|from| from.len() > shards);

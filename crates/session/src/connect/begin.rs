@@ -74,8 +74,10 @@ impl Connecting {
                 }
             });
         }
-        let session = record.session.as_deref();
-        let given = session.and_then(|session| session.given.as_ref());
+        if self.is_numbered() {
+            return Ok(self.begin_numbered(record));
+        }
+        let given = record.given();
         let before = given.map(|given| given.received);
         let before = before.unwrap_or_default();
         let came = || (came(record.as_of, self.node_ms, before), before);
@@ -111,7 +113,7 @@ impl Connecting {
     }
 
     /// Up to where nothing followed the batch for the request `received` then, if this node knows that.
-    fn quiet_since(&self, received: Received) -> Option<Places> {
+    pub(super) fn quiet_since(&self, received: Received) -> Option<Places> {
         let was = self.seated.was.as_deref();
         let was = was.filter(|was| was.received == received && !self.does_not_wait());
         was.map(|was| was.to.clone())

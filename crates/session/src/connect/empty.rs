@@ -10,8 +10,13 @@ use super::{Begin, Connecting};
 use crate::{Refused, limits::READ_TIME, reading::Place, sessions::Record, settling::Settling};
 
 impl Connecting {
+    /// Whether the log notes its answer even without events.
+    pub(super) fn notes_empty(&self, record: &Record) -> bool {
+        self.is_early(record) || (self.is_numbered() && record.session.is_some())
+    }
+
     /// Whether it is answered while an older request of its client may still wait.
-    pub(super) fn is_early(&self, record: &Record) -> bool {
+    fn is_early(&self, record: &Record) -> bool {
         let session = record.session.as_deref();
         let holds = session.is_some_and(|session| session.holds || self.asked.holds);
         holds && (self.asked.wait.is_zero() || self.sessions.leaves())
@@ -31,7 +36,8 @@ impl Connecting {
             return Err(LogError::UnknownOutcome.into());
         }
         // The next request of its client may be here already.
-        if record.session.is_none() || !self.seated.is_newest() {
+        let is_replaced = !self.seated.is_newest() && !self.is_numbered();
+        if record.session.is_none() || is_replaced {
             return Ok(());
         }
         let place = Place {

@@ -8,7 +8,7 @@ use std::{
 use halley_env::Rng;
 use tokio::{
     task::JoinSet,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use super::{
@@ -102,18 +102,27 @@ impl Run {
             self.nodes.publish("/other", request).await;
             let (node, sent) = (self.any_node().borrow().0.clone(), next.clone());
             let mut asking = JoinSet::new();
-            asking.spawn(async move { node.connect(sent).await });
-            let patience = if self.fails(3) {
+            let delay = (name.is_numbered() && self.fails(3)).then(|| self.up_to(90));
+            asking.spawn(async move {
+                if let Some(delay) = delay {
+                    sleep(delay).await;
+                }
+                node.connect(sent).await
+            });
+            let patience = if delay.is_some() || self.fails(3) {
                 self.up_to(5)
             } else {
                 2 * LONG
             };
+            let began = Instant::now();
             let answered = timeout(patience, asking.join_next()).await.ok().flatten();
             let answered = answered.and_then(|it| it.expect("no panic").ok());
             given_up.push(asking);
             if let Some(answered) = answered.filter(|_| !self.fails(5)) {
                 let mut new = words(&answered);
-                if is_last && new.is_empty() {
+                // A late request may have ended its wait.
+                let is_cut_short = name.is_numbered() && (answered.again || began.elapsed() < LONG);
+                if is_last && new.is_empty() && !is_cut_short {
                     break;
                 }
                 new.retain(|word| repeats || !answered.again || !heard.contains(word));
@@ -142,5 +151,17 @@ async fn every_event_is_heard_once_and_in_order() {
         run.nodes.subscribe(1, &name, &["/a"]).await;
         let (heard, ()) = tokio::join!(run.listen(&name, repeats), run.publish_and_disturb());
         assert_eq!(heard, all, "seed {seed}, repeats: {repeats}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn faye_hears_every_event_once_however_late_its_requests_arrive() {
+    let all: Vec<_> = (1..=EVENTS).map(|event| format!("/a={event}")).collect();
+    for seed in 0..SEEDS {
+        let run = Run::new(seed);
+        let name = run.nodes.open_numbered().await;
+        run.nodes.subscribe(1, &name, &["/a"]).await;
+        let (heard, ()) = tokio::join!(run.listen(&name, true), run.publish_and_disturb());
+        assert_eq!(heard, all, "seed {seed}");
     }
 }

@@ -28,13 +28,13 @@ type Published = Mutex<BTreeMap<&'static str, Vec<u64>>>;
 /// How many events each channel had when it was subscribed to.
 type Since = BTreeMap<&'static str, usize>;
 
-async fn client(nodes: &Nodes, published: &Published, acks: bool, seed: u64) {
+async fn client(nodes: &Nodes, published: &Published, name: Name, seed: u64) {
     let mut seeded = Seeded(seed);
     // In cohorts all of a run ask for the same in the end, and mostly at the first node.
     let is_regular = nodes.cohorts.is_some();
     let mut wishes = Seeded(seed % 1_000);
     let (subscribes_until, seldom) = if is_regular { (12, 8) } else { (40, 3) };
-    let name = nodes.open(acks).await;
+    let acks = name.habits.acks;
     let mut since = Since::new();
     // How many it had when it was asked for.
     let mut earliest = Since::new();
@@ -71,7 +71,7 @@ async fn client(nodes: &Nodes, published: &Published, acks: bool, seed: u64) {
             }
             continue;
         }
-        request += 1;
+        request += u64::from(!(failed && name.is_numbered()));
         // After a failure clients do not want to wait.
         let wait = match failed {
             true => Duration::ZERO,
@@ -84,7 +84,8 @@ async fn client(nodes: &Nodes, published: &Published, acks: bool, seed: u64) {
         let answered = answered.expect("an answer");
         // Whoever confirms nothing, and has not waited since it subscribed first, cannot say that an answer did not arrive.
         has_waited |= !wait.is_zero() && !since.is_empty();
-        failed = step < 50 && (acks || has_waited) && seeded.below(seldom) == 0;
+        failed =
+            step < 50 && (acks || has_waited || name.is_numbered()) && seeded.below(seldom) == 0;
         if failed {
             // Some notice that at once, others after a while.
             tokio::time::sleep(Duration::from_millis(seeded.below(3) as u64 * 300)).await;
@@ -116,7 +117,7 @@ async fn client(nodes: &Nodes, published: &Published, acks: bool, seed: u64) {
     }
 }
 
-/// Publishes while so many clients ask, every other of which confirms.
+/// Publishes while so many clients ask, every other of which confirms, and half as many of Faye's.
 async fn run(nodes: &Nodes, seed: u64, clients: u64) {
     let published = Published::default();
     let publishing = async {
@@ -133,8 +134,17 @@ async fn run(nodes: &Nodes, seed: u64, clients: u64) {
             tokio::time::sleep(Duration::from_millis(seeded.below(40) as u64)).await;
         }
     };
-    let client = |one: u64| client(nodes, &published, one.is_multiple_of(2), seed + 1_000 * one);
-    tokio::join!(publishing, join_all((0..clients).map(client)));
+    let client = async |one: u64| {
+        let name = match one < clients {
+            true => nodes.open(one.is_multiple_of(2)).await,
+            false => nodes.open_numbered().await,
+        };
+        client(nodes, &published, name, seed + 1_000 * one).await;
+    };
+    tokio::join!(
+        publishing,
+        join_all((0..clients + clients / 2).map(&client))
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,7 +4,7 @@
 
 use halley_shard::{ChannelName, Interest, Offset};
 
-use super::{Asked, Message, NEWEST, Named, OLDEST};
+use super::{Asked, FROM_ELSEWHERE, Message, NEWEST, Named, OLDEST};
 use crate::{Code, Rejection, limits::Limits, request};
 
 /// Channels between a client and a server: nobody else reads them, and here nobody does.
@@ -33,6 +33,17 @@ impl Message {
     #[must_use]
     pub fn is_for_a_service(&self) -> bool {
         self.channel.starts_with(SERVICE)
+    }
+
+    /// Whether it is the handshake of a client that counts its messages, and repeats each under its number until it has an answer.
+    /// Only Faye's own is known to, by types that no other names.
+    #[must_use]
+    pub fn numbers_messages(&self) -> bool {
+        let Asked::Handshake { types, repeats, .. } = &self.asked else {
+            return false;
+        };
+        let is_fayes = |name: &String| name == "in-process" || name == FROM_ELSEWHERE;
+        *repeats && types.iter().flatten().any(is_fayes)
     }
 
     /// Refuses a handshake whose client can come by none of the `known` types.

@@ -179,7 +179,13 @@ impl Exchange {
             };
             match step {
                 Step::One { message, is_alone } => {
-                    add(message, Box::pin(self.told(message, is_alone)).await)?
+                    let told = Box::pin(self.told(message, is_alone)).await;
+                    if let Err(Wrong(Refusal::Rejected(rejection))) = &told
+                        && Box::pin(self.is_to_be_repeated(message, rejection)).await
+                    {
+                        continue;
+                    }
+                    add(message, told)?;
                 }
                 Step::Refuse(message, rejection) => add(message, Err(rejection.into()))?,
                 Step::Publishes(some) => {
@@ -197,6 +203,18 @@ impl Exchange {
             }
         }
         Ok(answers.list())
+    }
+
+    /// Whether it is a subscription of Faye's client that the log could not take just now. After a new handshake that client
+    /// subscribes by itself: it tells nobody of a refusal, but repeats a message that has no answer.
+    async fn is_to_be_repeated(&self, message: &Message, rejection: &Rejection) -> bool {
+        use Code::{Draining, NoLeader, Overloaded, UnknownOutcome};
+        matches!(message.asked, Asked::Subscribe(_))
+            && matches!(
+                rejection.code,
+                NoLeader | Draining | Overloaded | UnknownOutcome
+            )
+            && (self.name_of(message).await).is_ok_and(|(_, name)| name.is_numbered())
     }
 
     /// Does what a message asks for.
@@ -278,7 +296,10 @@ impl Exchange {
         let quotas = self.front.publisher().quotas();
         quotas.begin_session(who.address).map_err(Reject::from)?;
         let sessions = self.front.sessions();
-        let client = sessions.open(habits).await?;
+        let client = match message.numbers_messages() {
+            true => sessions.open_numbered(habits).await?,
+            false => sessions.open(habits).await?,
+        };
         if !told.is_empty() {
             let name = sessions.find(&client).await?;
             sessions.identify(&name, told).await?;

@@ -1,0 +1,132 @@
+//! Requests of a client that numbers them, and repeats each under its number until it has an answer: Faye's. Their numbers give
+//! their order, however late one arrives.
+//!
+//! Invariant: once a session has a record, the first answer that the log notes for a number is the only one for it, be it empty.
+
+use std::cmp::Ordering;
+
+use halley_hub::{Delivery, Told};
+use halley_log::{Cluster, LogError};
+use halley_shard::{Retained as _, Revision};
+
+use super::{Answered, Begin, Connecting, came};
+use crate::{
+    Refused,
+    limits::READ_TIME,
+    reading::{Place, Reading, Wants},
+    sessions::Record,
+};
+
+impl Connecting {
+    fn number_of_request(&self) -> Option<u32> {
+        let name = &self.asked.name;
+        let is_numbered = name.is_numbered() && !name.habits.acks;
+        is_numbered.then(|| number(&self.asked.request))?
+    }
+
+    /// Whether it is such a request.
+    pub(crate) fn is_numbered(&self) -> bool {
+        self.number_of_request().is_some()
+    }
+
+    /// Whether it is one, and its client sent it after the request `other`.
+    pub(crate) fn was_sent_after(&self, other: &str) -> bool {
+        self.compared_with(other) == Some(Ordering::Greater)
+    }
+
+    fn compared_with(&self, other: &str) -> Option<Ordering> {
+        let ahead = self.number_of_request()?.wrapping_sub(number(other)?);
+        Some(ahead.cast_signed().cmp(&0))
+    }
+
+    /// Whether it is one, and a later one was answered already.
+    pub(crate) fn is_late(&self, record: &Record) -> bool {
+        let order = |request| self.compared_with(request);
+        record.given().and_then(|given| order(&given.request)) == Some(Ordering::Less)
+    }
+
+    /// Whether it is one, and the first that the log notes. Its answer is empty, like any that it had before there was a record.
+    pub(crate) fn is_first_numbered(&self, record: &Record) -> bool {
+        self.is_numbered() && record.given().is_none()
+    }
+
+    /// Where its client is, unless it [is late](Self::is_late).
+    pub(super) fn begin_numbered(&mut self, record: &Record) -> Begin {
+        let (given, after) = (record.given(), record.last_given().unwrap_or_default());
+        self.received = Some((came(record.as_of, self.node_ms, after), after));
+        let repeated = given.filter(|given| given.request == self.asked.request);
+        let quiet = self.quiet_since(after).filter(|_| repeated.is_none());
+        let until = given.map(|given| quiet.unwrap_or_else(|| given.to.clone()));
+        Begin {
+            from: repeated.map_or_else(|| until.clone(), |given| Some(given.from.clone())),
+            until,
+            again: repeated.is_some(),
+            // A later number is all the receipt that a node needs.
+            is_settled: true,
+            after,
+            ..Begin::default()
+        }
+    }
+
+    /// The events that its number was answered with, and no others: its client may have heard that answer, and not hear this one.
+    /// Nothing where another request was noted meanwhile.
+    pub(super) async fn answer_again(
+        &mut self,
+        record: &Record,
+        begin: &Begin,
+    ) -> Result<Option<Answered>, Refused> {
+        let cluster = self.sessions.cluster()?;
+        let shards = usize::from(cluster.shards.get());
+        let to = begin.until.as_deref().unwrap_or_default();
+        let (mut given, reached) = self.read_until(record, begin, to).await?;
+        given.retain(|delivery| !is_event_after(delivery, to, cluster));
+        let place = Place {
+            each: to.iter().take(shards).copied().map(Some).collect(),
+            owes_gaps: to.len() > shards || (reached.owes_gaps && self.sessions.may_owe()),
+        };
+        // Noted again for those gaps, and for nodes that go by when requests came.
+        let is_noted = self.note_given(begin, &place).await?;
+        Ok(is_noted.then(|| Answered {
+            given: Told::Own(given),
+            again: true,
+            ..Answered::default()
+        }))
+    }
+
+    /// Reads up to `to` at least, for the subscriptions that an answer up to there knew of.
+    async fn read_until(
+        &self,
+        record: &Record,
+        begin: &Begin,
+        to: &[Revision],
+    ) -> Result<(Vec<Delivery>, Place), Refused> {
+        let (sessions, own) = (&self.sessions, self.kept.shard);
+        let known = to.get(usize::from(own.get())).copied().unwrap_or_default();
+        let mut session = record.session.as_deref().ok_or(Refused::Unknown)?.clone();
+        session.subscriptions.retain(|one| one.revision <= known);
+        if session.subscriptions.is_empty() {
+            return Ok(Default::default());
+        }
+        let (old, new) = Wants::of(&session, begin, own);
+        let (client, budget) = (self.asked.client, self.asked.budget);
+        let reading = Reading::begin(sessions.hub(), sessions.cluster()?, old.and(new), client);
+        let mut reading = reading.await?;
+        reading.look(budget).or(Err(LogError::UnknownOutcome))?;
+        let read = reading.finish(budget, READ_TIME, sessions.env(), sessions.may_owe());
+        Ok(read.await.ok().flatten().ok_or(LogError::UnknownOutcome)?)
+    }
+}
+
+/// Faye writes it as text in base 36, and begins again at 2³².
+fn number(request: &str) -> Option<u32> {
+    u32::from_str_radix(request.trim_matches('"'), 36).ok()
+}
+
+/// A gap is none, wherever it lies: it may stand for events of the first answer.
+fn is_event_after(delivery: &Delivery, to: &[Revision], cluster: Cluster) -> bool {
+    let Delivery::Event { event, .. } = delivery else {
+        return false;
+    };
+    let shard = cluster.shards.shard_of(event.event().channel().hash64());
+    Some(&event.event().revision()) > to.get(usize::from(shard.get()))
+}
