@@ -36,6 +36,7 @@ mod socket;
 mod sockets;
 mod taking;
 mod tasks;
+mod unread;
 mod who;
 mod whole;
 

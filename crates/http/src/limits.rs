@@ -19,6 +19,8 @@ pub(crate) const SCANNED_MAX: usize = 10_000;
 /// Bytes that hyper may hold of one connection, either way. Above a request head's own limit, so that heads
 /// moderately too long are still read and get a problem of ours.
 pub(crate) const CONNECTION_BUFFER_BYTES: usize = 128 * 1024;
+/// How long an answer waits for a body that it did not need, so that its connection can go on.
+pub(crate) const UNREAD_BODY_TIME: Duration = Duration::from_millis(50);
 /// Bytes that an HTTP/2 stream may send before they are read.
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
 /// The same of all streams of a connection together: one that is not read leaves room for others.

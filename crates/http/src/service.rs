@@ -14,10 +14,10 @@ use crate::{
     front::Client,
     held::Waiting,
     pulse::Pulse,
-    received::Received,
     reply::Reply,
     route::Route,
     sockets::{Next, Sockets},
+    unread::Unread,
 };
 
 /// A connection's view of the front, as hyper calls it.
@@ -60,7 +60,7 @@ impl hyper::service::Service<Request<Incoming>> for Service {
             let is_plain = request.method() != Method::HEAD && !wants_end(request.headers());
             let may_wait = is_11 && is_whole && is_plain;
             let now_ms = client.front.env().clock.wall_ms();
-            let request = request.map(Received::Coming);
+            let (request, unread) = Unread::watch(request);
             let mut answer = match client.clone().answer(request).await {
                 Reply::Now(answer) => answer,
                 reply if may_wait => {
@@ -93,7 +93,8 @@ impl hyper::service::Service<Request<Incoming>> for Service {
             let goes_on = answer.status() != StatusCode::SWITCHING_PROTOCOLS;
             // Nothing but its end tells where a body ends that goes on.
             let is_endless = is_10 && answer.body().size_hint().exact().is_none();
-            if is_endless || (!shares_connection && goes_on && client.is_last()) {
+            let is_cut = goes_on && unread.ends_connection(&answer, &client.front).await;
+            if is_endless || is_cut || (!shares_connection && goes_on && client.is_last()) {
                 let headers = answer.headers_mut();
                 headers.insert(CONNECTION, HeaderValue::from_static("close"));
             }

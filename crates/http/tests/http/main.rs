@@ -6,11 +6,13 @@ mod harness;
 
 mod access;
 mod bayeux;
+mod bodies;
 mod bounds;
 mod company;
 mod connects;
 mod cursors;
 mod endpoints;
+mod faye;
 mod h2;
 mod held;
 mod hooks;

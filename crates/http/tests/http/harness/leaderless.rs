@@ -17,6 +17,10 @@ impl ShardLog for Leaderless {
         self.0.cluster()
     }
 
+    fn feature_level(&self) -> u32 {
+        self.0.feature_level()
+    }
+
     fn formed(&self) -> BoxFuture<'_, Cluster> {
         self.0.formed()
     }
