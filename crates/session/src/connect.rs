@@ -83,6 +83,8 @@ pub struct Connecting {
     /// When it came, and when the one before it did that it confirms, if its client says no numbers: known with the first
     /// record.
     pub(crate) received: Option<(Received, Received)>,
+    /// The number of that one, if its client [numbers its requests](numbered).
+    confirms: Option<u32>,
     /// What was found of its session already, and is not asked again.
     pub(crate) looked: Option<Box<Result<Record, Refused>>>,
     /// How far it had waited in vain when it had to begin again.
@@ -180,6 +182,7 @@ impl Sessions {
             node_ms: clock.wall_ms(),
             shown,
             received: None,
+            confirms: None,
             looked: None,
             quiet: None,
             alone: None,
@@ -218,6 +221,7 @@ impl Connecting {
 
     /// Becomes the next request of its client, which `came` then and is like this one otherwise.
     pub(crate) fn ask_again(&mut self, request: &str, shown: i64, came: Came) {
+        self.confirms = self.number_of_request();
         request.clone_into(&mut self.asked.request);
         (self.asked.shown, self.quiet) = (shown, None);
         (self.began, self.node_ms) = (came.monotonic, came.wall_ms);
@@ -306,7 +310,7 @@ impl Connecting {
             let interests: Vec<_> = interests.collect();
             begin.as_of = self.sessions.starts(&interests).await?;
         }
-        if begin.again && self.is_numbered() {
+        if self.is_repeat(&record) {
             let answered = Box::pin(self.answer_again(&record, &begin)).await?;
             return Ok(answered.map_or_else(|| Ok(Begun::overtaken(record)), Err));
         }

@@ -14,7 +14,7 @@ const IN_A_BROWSER: &[&str] = &[
     "cross-origin-long-polling",
     "callback-polling",
 ];
-const OTHER: &[&str] = &["websocket", "long-polling", "callback-polling"];
+const OTHER: &[&str] = &["in-process", "long-polling", "cross-origin-long-polling"];
 
 async fn say(node: &Node, message: Value) -> Answer {
     let headers = "content-type: application/json\r\n";

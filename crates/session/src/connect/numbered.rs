@@ -18,7 +18,7 @@ use crate::{
 };
 
 impl Connecting {
-    fn number_of_request(&self) -> Option<u32> {
+    pub(super) fn number_of_request(&self) -> Option<u32> {
         let name = &self.asked.name;
         let is_numbered = name.is_numbered() && !name.habits.acks;
         is_numbered.then(|| number(&self.asked.request))?
@@ -45,6 +45,12 @@ impl Connecting {
         record.given().and_then(|given| order(&given.request)) == Some(Ordering::Less)
     }
 
+    /// Whether it is one, and its number was answered last.
+    pub(super) fn is_repeat(&self, record: &Record) -> bool {
+        let last = record.given().map(|given| &given.request);
+        self.is_numbered() && last == Some(&self.asked.request)
+    }
+
     /// Whether it is one, and the first that the log notes. Its answer is empty, like any that it had before there was a record.
     pub(crate) fn is_first_numbered(&self, record: &Record) -> bool {
         self.is_numbered() && record.given().is_none()
@@ -53,14 +59,19 @@ impl Connecting {
     /// Where its client is, unless it [is late](Self::is_late).
     pub(super) fn begin_numbered(&mut self, record: &Record) -> Begin {
         let (given, after) = (record.given(), record.last_given().unwrap_or_default());
+        let noted = given.and_then(|given| number(&given.request));
+        if self.received.is_none() {
+            self.confirms = noted;
+        }
         self.received = Some((came(record.as_of, self.node_ms, after), after));
-        let repeated = given.filter(|given| given.request == self.asked.request);
-        let quiet = self.quiet_since(after).filter(|_| repeated.is_none());
+        // An older number that was noted since this request came had an answer without a note before.
+        let unheard = given.filter(|_| self.is_repeat(record) || noted != self.confirms);
+        let quiet = self.quiet_since(after).filter(|_| unheard.is_none());
         let until = given.map(|given| quiet.unwrap_or_else(|| given.to.clone()));
         Begin {
-            from: repeated.map_or_else(|| until.clone(), |given| Some(given.from.clone())),
+            from: unheard.map_or_else(|| until.clone(), |given| Some(given.from.clone())),
             until,
-            again: repeated.is_some(),
+            again: unheard.is_some(),
             // A later number is all the receipt that a node needs.
             is_settled: true,
             after,

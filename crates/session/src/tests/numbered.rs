@@ -3,7 +3,7 @@
 use halley_shard::Retention;
 use tokio::time::sleep;
 
-use super::{late::told, *};
+use super::{lagging::nodes_behind, late::told, *};
 
 const NOTHING: [&str; 0] = [];
 
@@ -140,4 +140,25 @@ async fn a_pattern_has_no_gap_for_what_others_delete_while_it_waits() {
         assert_eq!(heard, NOTHING);
         assert_eq!(told(&nodes, (1, &name), 3, LONG).await, NOTHING);
     }
+}
+
+/// A node that does not know the mark notes no empty answer.
+#[tokio::test(start_paused = true)]
+async fn a_batch_for_an_older_number_is_not_confirmed_by_a_request_that_waited_already() {
+    let (nodes, gate) = nodes_behind(Duration::ZERO, Settings::default());
+    let name = regular(&nodes).await;
+    let unmarked = Name {
+        habits: Habits::default(),
+        ..name
+    };
+    assert_eq!(told(&nodes, (1, &unmarked), 3, LONG).await, NOTHING);
+    let late = async {
+        sleep(Duration::from_secs(1)).await;
+        gate.set_closed(true);
+        nodes.publish("/a", 2).await;
+        assert_eq!(told(&nodes, (1, &name), 3, LONG).await, ["/a=2"]);
+        gate.set_closed(false);
+    };
+    let (heard, ()) = tokio::join!(told(&nodes, (0, &name), 4, LONG), late);
+    assert_eq!(heard, ["/a=2"]);
 }

@@ -9,6 +9,17 @@ use crate::{Code, Rejection, limits::Limits, request};
 
 /// Channels between a client and a server: nobody else reads them, and here nobody does.
 const SERVICE: &str = "/service/";
+/// What Faye's client names in its handshake, in Node and in a browser, whichever of them are disabled.
+const FAYES_TYPES: [&[&str]; 2] = [
+    &["in-process", "websocket", "long-polling"],
+    &[
+        "websocket",
+        "eventsource",
+        "long-polling",
+        FROM_ELSEWHERE,
+        "callback-polling",
+    ],
+];
 
 /// A channel that is to be read from an earlier place on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,14 +47,14 @@ impl Message {
     }
 
     /// Whether it is the handshake of a client that counts its messages, and repeats each under its number until it has an answer.
-    /// Only Faye's own is known to, by types that no other names.
+    /// Only Faye's own is known to, by the types that it names.
     #[must_use]
     pub fn numbers_messages(&self) -> bool {
         let Asked::Handshake { types, repeats, .. } = &self.asked else {
             return false;
         };
-        let is_fayes = |name: &String| name == "in-process" || name == FROM_ELSEWHERE;
-        *repeats && types.iter().flatten().any(is_fayes)
+        let types = types.as_deref().unwrap_or_default();
+        *repeats && FAYES_TYPES.iter().any(|fayes| types == *fayes)
     }
 
     /// Refuses a handshake whose client can come by none of the `known` types.
