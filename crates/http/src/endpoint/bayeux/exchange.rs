@@ -183,6 +183,7 @@ impl Exchange {
                     if let Err(Wrong(Refusal::Rejected(rejection))) = &told
                         && Box::pin(self.is_to_be_repeated(message, rejection)).await
                     {
+                        crate::meters::note_reject(rejection);
                         continue;
                     }
                     add(message, told)?;
