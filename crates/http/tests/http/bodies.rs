@@ -66,3 +66,10 @@ async fn a_refusal_before_the_body_says_that_the_connection_ends() {
         assert_eq!(answer.header("connection"), "close", "{target}");
     }
 }
+
+#[tokio::test]
+async fn a_large_body_is_not_read_for_a_refusal() {
+    let node = Node::start().await;
+    let answer = node.post("/nothing", "", &"x".repeat(128 * 1024 + 1)).await;
+    assert_eq!((answer.status, answer.header("connection")), (404, "close"));
+}
