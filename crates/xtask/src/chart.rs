@@ -14,7 +14,10 @@ use std::{
 
 use anyhow::{Context as _, bail, ensure};
 
-use crate::run::{output, run, target};
+use crate::{
+    download::{download, pip},
+    run::{output, run, target},
+};
 
 pub(crate) const CHART: &str = "deploy/helm/halley";
 /// Where the validator of Kubernetes' own objects is installed, with the schemas of all versions.
@@ -133,7 +136,7 @@ fn helm(folder: &Path, name: &str, module: &str) -> anyhow::Result<PathBuf> {
         .args(["install", HELM_COMPILE])
         .arg(link)
         .arg(module);
-    run(install.env("GOBIN", &made).env("CGO_ENABLED", "0"))?;
+    download(install.env("GOBIN", &made).env("CGO_ENABLED", "0"))?;
     fs::rename(made.join("helm"), &path)?;
     Ok(path)
 }
@@ -197,12 +200,13 @@ fn documents(rendered: &str) -> Vec<&str> {
 /// Installs the validator where it is missing.
 fn validator() -> anyhow::Result<()> {
     let folder = target().join(VALIDATOR);
-    if folder.join("kubernetes_validate").exists() {
+    if folder.exists() {
         return Ok(());
     }
-    let mut pip = Command::new("python3");
-    pip.args(["-m", "pip", "install", "--quiet", "--target"]);
-    run(pip.arg(&folder).arg("kubernetes-validate==1.37.0"))
+    // Under its last name only when it is whole.
+    let made = folder.with_extension("made");
+    download(pip(&made).arg("kubernetes-validate==1.37.0"))?;
+    Ok(fs::rename(made, folder)?)
 }
 
 /// Strictly, by the schemas of that version; what it does not know (resources of others) it passes over.

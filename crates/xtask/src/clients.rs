@@ -6,7 +6,8 @@ use std::{
 };
 
 use crate::{
-    run::{present, run},
+    download::{download, pip},
+    run::present,
     test::setup::Needed,
 };
 
@@ -68,9 +69,10 @@ fn node(folder: &Path) -> anyhow::Result<()> {
         std::fs::copy(Path::new(SOURCE).join(file), folder.join(file))?;
     }
     let mut npm = Command::new("npm");
-    run(npm
-        .args(["ci", "--no-audit", "--no-fund", "--ignore-scripts"])
-        .current_dir(folder))?;
+    download(
+        npm.args(["ci", "--no-audit", "--no-fund", "--ignore-scripts"])
+            .current_dir(folder),
+    )?;
     std::fs::write(stamp, wanted)?;
     Ok(())
 }
@@ -84,20 +86,7 @@ fn python(folder: &Path) -> anyhow::Result<()> {
     if std::fs::read(&stamp).is_ok_and(|there| there == wanted) {
         return Ok(());
     }
-    let mut pip = Command::new("python3");
-    pip.args([
-        "-m",
-        "pip",
-        "install",
-        "--quiet",
-        "--disable-pip-version-check",
-        "--upgrade",
-    ]);
-    run(pip
-        .arg("--target")
-        .arg(&target)
-        .arg("--requirement")
-        .arg(&requirements))?;
+    download(pip(&target).arg("--requirement").arg(&requirements))?;
     std::fs::write(stamp, wanted)?;
     Ok(())
 }
@@ -131,7 +120,7 @@ fn go(folder: &Path) -> anyhow::Result<()> {
             .env("GOBIN", target.join("bin"))
             .env("GOFLAGS", "-buildvcs=false -modcacherw")
             .env("GOTOOLCHAIN", "local");
-        run(&mut go)?;
+        download(&mut go)?;
     }
     std::fs::write(stamp, wanted)?;
     Ok(())
@@ -159,7 +148,7 @@ pub(crate) fn cometd(folder: &Path) -> anyhow::Result<()> {
         .arg("dependency:copy-dependencies")
         .arg(format!("-DoutputDirectory={}", libraries.display()))
         .arg(format!("-Dmaven.repo.local={}", repository.display()));
-    run(&mut maven)?;
+    download(&mut maven)?;
     std::fs::write(stamp, wanted)?;
     Ok(())
 }
@@ -187,9 +176,11 @@ fn java(folder: &Path) -> anyhow::Result<()> {
         "JDK_JAVA_OPTIONS",
         "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC",
     );
-    run(maven
-        .arg(format!("-Dmaven.repo.local={}", repository.display()))
-        .current_dir(&target))?;
+    download(
+        maven
+            .arg(format!("-Dmaven.repo.local={}", repository.display()))
+            .current_dir(&target),
+    )?;
     std::fs::write(stamp, wanted)?;
     Ok(())
 }

@@ -15,6 +15,7 @@ use std::{
 use anyhow::{Context as _, ensure};
 
 use crate::{
+    download::download,
     program,
     run::{output, root, run, target},
 };
@@ -84,7 +85,7 @@ pub(crate) fn archives(images: &[Image], guided: bool) -> anyhow::Result<Vec<Pat
     let musl = format!("{ARCH}-unknown-linux-musl");
     let installed = output(Command::new("rustup").args(["target", "list", "--installed"]));
     if installed.is_ok_and(|installed| !installed.lines().any(|line| line == musl)) {
-        run(Command::new("rustup").args(["target", "add", &musl]))?;
+        download(Command::new("rustup").args(["target", "add", &musl]))?;
     }
     let names: Vec<&str> = images.iter().map(|image| image.program).collect();
     let programs = match guided {

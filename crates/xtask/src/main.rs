@@ -17,6 +17,7 @@ mod check;
 mod clients;
 mod deployment;
 mod dev;
+mod download;
 mod earlier;
 mod fuzz;
 mod image;

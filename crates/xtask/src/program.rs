@@ -17,7 +17,10 @@ use std::{
 use anyhow::{Context as _, ensure};
 use serde_json::json;
 
-use crate::run::{of_all, output, run, target};
+use crate::{
+    download::download,
+    run::{of_all, output, run, target},
+};
 
 /// Cargo's profile of both builds. They must not differ in anything that cargo makes names of functions from.
 const PROFILE: &str = "image";
@@ -155,7 +158,7 @@ fn llvm_tool(name: &str) -> anyhow::Result<PathBuf> {
     let tool = tools.join(name);
     let needed = || format!("{} is needed (rustup: llvm-tools)", tool.display());
     if !tool.exists() {
-        run(Command::new("rustup").args(["component", "add", "llvm-tools"]))
+        download(Command::new("rustup").args(["component", "add", "llvm-tools"]))
             .with_context(needed)?;
     }
     ensure!(tool.exists(), needed());

@@ -214,7 +214,8 @@ pub(crate) fn target() -> PathBuf {
     root().join(target.unwrap_or_else(|| "target".into()))
 }
 
-fn describe(command: &Command) -> String {
+/// A command as people would type it.
+pub(crate) fn describe(command: &Command) -> String {
     let mut words = vec![command.get_program().to_string_lossy().into_owned()];
     words.extend(
         command

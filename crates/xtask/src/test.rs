@@ -129,10 +129,17 @@ fn process(part: &Part, strict: bool) -> Command {
 fn follow(part: &'static Part, strict: bool, begun: Option<Background>) -> Told {
     let start = Instant::now();
     let mut tally = Tally::default();
-    let hear = |line| tally.hear(line);
-    let result = match begun {
-        Some(begun) => begun.follow(hear),
-        None => run_and_follow(&mut process(part, strict), hear),
+    let early = begun.map(|begun| begun.follow(|line| tally.hear(line)));
+    // At the lowest priority a download may time out. A failure is never tried again.
+    let result = match early {
+        Some(result) if result.is_err() || tally.skipped().next().is_none() => result,
+        _ => {
+            if early.is_some() {
+                println!("{} runs once more, for what it had to skip", part.name);
+            }
+            tally = Tally::default();
+            run_and_follow(&mut process(part, strict), |line| tally.hear(line))
+        }
     };
     let is_good = result.is_ok();
     if let Err(error) = result {

@@ -10,6 +10,7 @@ use anyhow::{Context as _, ensure};
 use super::{HALLEY, WITNESS, archive_of, runtime};
 use crate::{
     deployment,
+    download::{download, pip},
     run::{output, present, root, run, target},
     witness::{self, Course, Witness, until},
 };
@@ -110,9 +111,7 @@ fn install() -> anyhow::Result<()> {
     if python().join(format!("{module}.py")).exists() {
         return Ok(());
     }
-    let mut pip = Command::new("python3");
-    pip.args(["-m", "pip", "install", "--quiet", "--target"]);
-    run(pip.arg(python()).arg(package))
+    download(pip(&python()).arg(package))
 }
 
 /// An image of this machine's HAProxy with its libraries: no registry is needed.

@@ -98,7 +98,7 @@ pub(super) const ALL: &[Part] = &[
         minutes: 2,
         what: "the clients of Node, Python, Go and Java are installed for the next part",
         needs: &[clients::JDK, clients::MAVEN],
-        run: |_| Ok(packages()),
+        run: |_| Ok(clients::install()),
     },
     Part {
         name: BROWSERS,
@@ -288,15 +288,6 @@ pub(crate) fn cluster(variables: &[(&str, String)]) -> anyhow::Result<Vec<String
         println!("cluster tests: {program:<12} {:>6.1} s", time.as_secs_f64());
     }
     all_good(&failed).map(|()| skipped)
-}
-
-/// Installs ahead what [`browsers`] needs. Gives what could not be had.
-fn packages() -> Vec<String> {
-    // At the lowest priority a download may time out. What is installed is not tried again.
-    for missing in clients::install() {
-        println!("trying once more: {missing}");
-    }
-    clients::install()
 }
 
 /// Real browsers and clients that this project did not write. Gives what could not be had.

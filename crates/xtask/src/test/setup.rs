@@ -13,7 +13,10 @@ use std::{
 use anyhow::{Context as _, ensure};
 
 use super::parts::Part;
-use crate::run::{output, present, run};
+use crate::{
+    download::download,
+    run::{output, present},
+};
 
 /// Whom Debian's packages ask before they start a service.
 const POLICY: &str = "/usr/sbin/policy-rc.d";
@@ -74,10 +77,12 @@ pub(crate) fn debian(packages: &[&str]) -> anyhow::Result<()> {
         apt.env("DEBIAN_FRONTEND", "noninteractive").arg("-qq");
         apt
     };
-    run(apt().arg("update"))?;
-    run(apt()
-        .args(["install", "--yes", "--no-install-recommends"])
-        .args(packages))
+    download(apt().arg("update"))?;
+    download(
+        apt()
+            .args(["install", "--yes", "--no-install-recommends"])
+            .args(packages),
+    )
 }
 
 /// While it lives, no package that is installed starts its service.
