@@ -112,11 +112,16 @@ async function cometd(url, transport, confirms, channels, onEvent, onAnswer = ()
   };
 }
 
-async function faye_(url, transport, channels, onEvent) {
+/** Faye's client; `numbered` with the extension of docs/protocols/bayeux.md. */
+async function faye_(url, transport, channels, onEvent, { numbered } = {}) {
   const client = new faye.Client(url, { timeout: 30, retry: 0.2 });
   if (transport === "long-polling") client.disable("websocket");
   let handshakes = 0;
   client.addExtension({
+    outgoing(message, done) {
+      if (numbered) message.supportedConnectionTypes?.push("halley-numbered");
+      done(message);
+    },
     incoming(message, done) {
       handshakes += message.channel === "/meta/handshake" && message.successful;
       done(message);
@@ -161,6 +166,8 @@ const java = {
   },
 };
 
+const fayeWith = (options) => (url, transport, _, channels, onEvent) => faye_(url, transport, channels, onEvent, options);
+
 /** What each kind of client is promised: whether an event may come once more after its node has died. */
 const KINDS = {
   "cometd, long polls, confirms": [(...more) => cometd(...more), "long-polling", true],
@@ -168,8 +175,10 @@ const KINDS = {
   "cometd, scripts, confirms": [(...more) => cometd(...more), "callback-polling", true],
   "cometd, long polls": [(...more) => cometd(...more), "long-polling", false],
   "cometd, websocket": [(...more) => cometd(...more), "websocket", false],
-  "faye, long polls": [(url, transport, _, ...more) => faye_(url, transport, ...more), "long-polling", true],
-  "faye, websocket": [(url, transport, _, ...more) => faye_(url, transport, ...more), "websocket", true],
+  "faye, long polls": [fayeWith(), "long-polling", true],
+  "faye, websocket": [fayeWith(), "websocket", true],
+  "faye, long polls, numbered": [fayeWith({ numbered: true }), "long-polling", true],
+  "faye, websocket, numbered": [fayeWith({ numbered: true }), "websocket", true],
   ...existsSync(java.folder) && {
     "java, long polls, confirms": [(...more) => java.open(...more), "long-polling", true],
     "java, websocket, confirms": [(...more) => java.open(...more), "websocket", true],

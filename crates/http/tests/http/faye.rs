@@ -1,4 +1,4 @@
-//! What is done for Faye's clients alone, which are known by their handshake.
+//! What is done for Faye's clients that name `halley-numbered` in their handshake, and for no other.
 
 use halley_http::HttpConfig;
 use serde_json::{Value, json};
@@ -6,15 +6,9 @@ use tokio::sync::watch;
 
 use crate::harness::{Answer, Node};
 
-const IN_NODE: &[&str] = &["in-process", "websocket", "long-polling"];
-const IN_A_BROWSER: &[&str] = &[
-    "websocket",
-    "eventsource",
-    "long-polling",
-    "cross-origin-long-polling",
-    "callback-polling",
-];
-const OTHER: &[&str] = &["in-process", "long-polling", "cross-origin-long-polling"];
+const PLAIN: &[&str] = &["in-process", "websocket", "long-polling"];
+const NUMBERED: &[&str] = &["in-process", "websocket", "long-polling", "halley-numbered"];
+const AS_TYPED: &[&str] = &[" Halley-Numbered", "long-polling"];
 
 async fn say(node: &Node, message: Value) -> Answer {
     let headers = "content-type: application/json\r\n";
@@ -31,26 +25,35 @@ async fn subscribe(node: &Node, client: &Value, to: &str) -> Answer {
     say(node, message).await
 }
 
+/// The last event that a connect is answered with.
+async fn heard(node: &Node, client: &Value, id: &str) -> Option<u64> {
+    let connect = json!({"channel": "/meta/connect", "clientId": client, "id": id});
+    let answers = say(node, connect).await.json();
+    let mut answers = answers.as_array().expect("a list").iter().rev();
+    answers.find_map(|answer| answer["data"].as_u64())
+}
+
 #[tokio::test]
-async fn a_connect_with_an_older_id_gets_no_event_unless_its_client_is_another() {
+async fn a_numbered_connect_with_an_older_id_gets_no_event() {
     let node = Node::start().await;
-    for types in [IN_NODE, IN_A_BROWSER, OTHER] {
+    for types in [NUMBERED, AS_TYPED] {
         let client = open(&node, types).await;
         subscribe(&node, &client, "/a").await;
-        let heard = async |id: &str, timeout: u64| {
-            let advice = json!({"timeout": timeout});
-            let connect =
-                json!({"channel": "/meta/connect", "clientId": client, "id": id, "advice": advice});
-            say(&node, connect).await.json()[0]["data"].as_u64()
-        };
-        assert_eq!(heard("10", 0).await, None);
         node.publish("/a", "1").await;
-        if types == OTHER {
-            assert_eq!(heard("z", 20_000).await, Some(1));
-        } else {
-            assert_eq!(heard("z", 20_000).await, None);
-            assert_eq!(heard("11", 20_000).await, Some(1));
+        for (id, event) in [("10", None), ("z", None), ("11", Some(1))] {
+            assert_eq!(heard(&node, &client, id).await, event, "{id}");
         }
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_copies_fayes_handshake_gets_events_under_any_ids() {
+    let node = Node::start().await;
+    let client = open(&node, PLAIN).await;
+    subscribe(&node, &client, "/a").await;
+    for (event, id) in (1..).zip(["9", "5", "7", "3"]) {
+        node.publish("/a", &event.to_string()).await;
+        assert_eq!(heard(&node, &client, id).await, Some(event), "{id}");
     }
 }
 
@@ -58,7 +61,7 @@ async fn a_connect_with_an_older_id_gets_no_event_unless_its_client_is_another()
 async fn a_subscription_without_a_leader_has_no_answer_so_that_faye_repeats_it() {
     let (leads, is_led) = watch::channel(true);
     let node = Node::led_with(HttpConfig::default(), is_led);
-    let (faye, other) = (open(&node, IN_NODE).await, open(&node, OTHER).await);
+    let (faye, other) = (open(&node, NUMBERED).await, open(&node, PLAIN).await);
     leads.send_replace(false);
     let (unanswered, refused, wrong) = tokio::join!(
         subscribe(&node, &faye, "/a"),

@@ -4,22 +4,13 @@
 
 use halley_shard::{ChannelName, Interest, Offset};
 
-use super::{Asked, FROM_ELSEWHERE, Message, NEWEST, Named, OLDEST};
+use super::{Asked, Message, NEWEST, Named, OLDEST};
 use crate::{Code, Rejection, limits::Limits, request};
 
 /// Channels between a client and a server: nobody else reads them, and here nobody does.
 const SERVICE: &str = "/service/";
-/// What Faye's client names in its handshake, in Node and in a browser, whichever of them are disabled.
-const FAYES_TYPES: [&[&str]; 2] = [
-    &["in-process", "websocket", "long-polling"],
-    &[
-        "websocket",
-        "eventsource",
-        "long-polling",
-        FROM_ELSEWHERE,
-        "callback-polling",
-    ],
-];
+/// What a client adds to the connection types of its handshake to have its messages ordered by their ids.
+const NUMBERED: &str = "halley-numbered";
 
 /// A channel that is to be read from an earlier place on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,15 +37,15 @@ impl Message {
         self.channel.starts_with(SERVICE)
     }
 
-    /// Whether it is the handshake of a client that counts its messages, and repeats each under its number until it has an answer.
-    /// Only Faye's own is known to, by the types that it names.
+    /// Whether it is a handshake whose client says that it counts its messages, and repeats each under its number until it has an
+    /// answer. Faye's does so, but others have the same handshake and do not.
     #[must_use]
     pub fn numbers_messages(&self) -> bool {
-        let Asked::Handshake { types, repeats, .. } = &self.asked else {
+        let Asked::Handshake { types, .. } = &self.asked else {
             return false;
         };
-        let types = types.as_deref().unwrap_or_default();
-        *repeats && FAYES_TYPES.iter().any(|fayes| types == *fayes)
+        let mut types = types.iter().flatten();
+        types.any(|name| name.trim().eq_ignore_ascii_case(NUMBERED))
     }
 
     /// Refuses a handshake whose client can come by none of the `known` types.

@@ -206,7 +206,7 @@ impl Exchange {
         Ok(answers.list())
     }
 
-    /// Whether it is a subscription of Faye's client that the log could not take just now. After a new handshake that client
+    /// Whether it is a subscription of a numbered session that the log could not take just now. After a new handshake Faye
     /// subscribes by itself: it tells nobody of a refusal, but repeats a message that has no answer.
     async fn is_to_be_repeated(&self, message: &Message, rejection: &Rejection) -> bool {
         use Code::{Draining, NoLeader, Overloaded, UnknownOutcome};
