@@ -5,7 +5,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use halley_log::Cluster;
-use halley_shard::{Cursor, Interest, Revision, ShardId, Since, Time};
+use halley_shard::{ClusterId, Cursor, Interest, Revision, ShardId, Since, Time};
 use metrics::counter;
 
 use crate::{
@@ -73,13 +73,15 @@ enum Placement {
     /// Behind the cursor where it names a shard, at the head elsewhere.
     Cursor(Cursor),
     /// At the oldest retained event, after the notice that the cursor was foreign or unreadable.
-    Foreign(Option<Cursor>),
+    Foreign(Cursor),
 }
 
 impl Placement {
     fn of(copy: &ClusterCopy, request: &SubscribeRequest) -> Result<Self, SubscribeError> {
         if request.unreadable {
-            return Ok(Self::Foreign(None));
+            let other = ClusterId::new(!copy.cluster().id.get());
+            let cursor = Cursor::single(other, ShardId::new(0), Revision::ZERO);
+            return Ok(Self::Foreign(cursor));
         }
         let cursor = match &request.since {
             Since::Latest | Since::Last(0) => return Ok(Self::Everywhere(Start::Head)),
@@ -89,7 +91,7 @@ impl Placement {
         };
         match check(&cursor, copy.cluster()) {
             Ok(()) => Ok(Self::Cursor(cursor)),
-            Err(_) if request.tell_foreign => Ok(Self::Foreign(Some(cursor))),
+            Err(_) if request.tell_foreign => Ok(Self::Foreign(cursor)),
             Err(refusal) => Err(refusal),
         }
     }
@@ -190,12 +192,12 @@ fn join(
     });
     let parts = parts.collect();
     let foreign = match placement {
-        Placement::Foreign(own) => {
+        Placement::Foreign(cursor) => {
             counter!("halley_recover_total", "result" => "foreign").increment(1);
             let subjects = interests.into_iter().cloned().collect();
             Some(Box::new(Foreign {
                 subjects,
-                own: own.clone(),
+                cursor: cursor.clone(),
             }))
         }
         Placement::Everywhere(_) | Placement::Last(_) | Placement::Cursor(_) => None,

@@ -75,8 +75,8 @@ impl fmt::Debug for Behind {
 pub(crate) struct Foreign {
     /// What it was for.
     pub(crate) subjects: Vec<Interest>,
-    /// It, if it could be read.
-    pub(crate) own: Option<Cursor>,
+    /// It, or another foreign one if it could not be read: whoever comes back with this is told the same.
+    pub(crate) cursor: Cursor,
 }
 
 impl Subscription {
@@ -154,10 +154,10 @@ impl Subscription {
     /// The cursor now: everything up to here has been given by `take`/`next`. In quiet channels it moves on
     /// with the node's progress; while this node is behind the client's own cursor, it is the client's own.
     /// It names all shards of the subscription, except while a foreign cursor has not been told yet: then
-    /// it is that one.
+    /// it is that one, or another foreign one in place of an unreadable one.
     pub fn cursor(&mut self) -> Cursor {
         if let Some(foreign) = &self.foreign {
-            return foreign.own.as_ref().unwrap_or(&self.cursor).clone();
+            return foreign.cursor.clone();
         }
         for part in &mut self.parts {
             part.settle();
@@ -413,8 +413,8 @@ impl Subscription {
         self.first = u8::try_from(index).expect("a subscription has at most 16 parts");
     }
 
-    /// One gap for each channel and pattern asked for; a reader coming back with its cursor is not told
-    /// again and reads from the oldest retained event on.
+    /// One gap for each channel and pattern asked for; a reader coming back with the last one's cursor is not
+    /// told again and reads from the oldest retained event on. The others have the foreign cursor.
     fn tell_foreign(&mut self, given: &mut Vec<Delivery>) {
         let Some(foreign) = self.foreign.take() else {
             return;
@@ -426,8 +426,11 @@ impl Subscription {
                 reason: GapReason::ForeignCursor,
                 revision: Revision::ZERO,
             },
-            cursor: self.cursor.clone(),
+            cursor: foreign.cursor.clone(),
         }));
+        if let Some(Delivery::Gap { cursor, .. }) = given.last_mut() {
+            cursor.clone_from(&self.cursor);
+        }
     }
 
     /// Gives `items` of a part, each with the whole cursor behind it. Of items at one revision only the

@@ -76,6 +76,34 @@ async fn an_event_source_with_a_broken_cursor_gets_a_stream() {
 }
 
 #[tokio::test]
+async fn a_stream_that_breaks_before_the_last_gap_of_a_broken_cursor_tells_it_next_time() {
+    let node = Node::start().await;
+    node.publish("/b", "1").await;
+    let open = async |id: &str| {
+        let header = format!("last-event-id: {id}\r\n");
+        Stream::open(&node, "/v1/sse?channel=/a&channel=/b", &header).await
+    };
+    let gaps_after = async |id: String| {
+        let (mut stream, mut gaps) = (open(&id).await, 0);
+        while stream.news().await.event == "gap" {
+            gaps += 1;
+        }
+        gaps
+    };
+    for id in ["nonsense", FOREIGN] {
+        let mut stream = open(id).await;
+        stream.block().await.expect("an opening");
+        let mut told = Vec::new();
+        for event in ["cursor", "gap", "gap"] {
+            let block = stream.block().await.expect("a block");
+            assert_eq!(block.event, event);
+            told.push(gaps_after(block.id).await);
+        }
+        assert_eq!(told, [2, 2, 0], "{id}");
+    }
+}
+
+#[tokio::test]
 async fn a_cursor_beyond_the_head_is_refused_by_a_poll_and_told_by_a_stream() {
     let node = Node::start().await;
     let cursor = node.publish("/a", "1").await;

@@ -162,7 +162,8 @@ async fn a_foreign_cursor_is_told_once_where_it_must_not_be_refused() {
     let told = ["/a> ForeignCursor", "/p/*> ForeignCursor", "/a:1", "/p/x:1"];
     assert_eq!(words(&given), told);
 
-    let back = cursor_of(&given[0]).clone();
+    assert_eq!(*cursor_of(&given[0]), foreign, "a gap is still to come");
+    let back = cursor_of(&given[1]).clone();
     assert_eq!(back.get(ShardId::new(0)), Some(Revision::ZERO));
     let mut again = subscribe(&hub, &ask.interests, Since::Cursor(back)).await;
     assert_eq!(words(&read(&mut again, 2).await), ["/a:1", "/p/x:1"]);
@@ -174,7 +175,7 @@ async fn a_foreign_cursor_is_told_once_where_it_must_not_be_refused() {
         ..ask
     };
     let mut reader = hub.subscribe(unreadable).await.unwrap();
-    assert_eq!(reader.cursor().get(ShardId::new(0)), Some(Revision::ZERO));
+    assert_ne!(reader.cursor().cluster(), source.cluster.id);
     let given = read(&mut reader, 4).await;
     assert!(
         matches!(&given[0], Delivery::Gap { gap, .. } if gap.reason == GapReason::ForeignCursor)
