@@ -29,6 +29,8 @@ pub(crate) const PROGRAMS: &[Needed] = &[
 pub(crate) const JDK: Needed = ("javac", "default-jdk-headless");
 pub(crate) const MAVEN: Needed = ("mvn", "maven");
 
+/// Without it Maven remembers for a day what it did not find.
+const ASK_AGAIN: &str = "--update-snapshots";
 /// Makes the Java code of the back ends.
 const POM: &str = "docs/back-ends/pom.xml";
 /// The least that it makes code of.
@@ -143,7 +145,7 @@ pub(crate) fn cometd(folder: &Path) -> anyhow::Result<()> {
     let repository = std::path::absolute(folder.join("maven"))?;
     let mut maven = Command::new("mvn");
     maven
-        .args(["--quiet", "--batch-mode", "--file"])
+        .args(["--quiet", "--batch-mode", ASK_AGAIN, "--file"])
         .arg(&pom)
         .arg("dependency:copy-dependencies")
         .arg(format!("-DoutputDirectory={}", libraries.display()))
@@ -170,7 +172,7 @@ fn java(folder: &Path) -> anyhow::Result<()> {
     std::fs::copy(POM, target.join("pom.xml"))?;
     std::fs::write(target.join("proto/empty.proto"), EMPTY)?;
     let mut maven = Command::new("mvn");
-    maven.args(["--quiet", "--batch-mode", "compile"]);
+    maven.args(["--quiet", "--batch-mode", ASK_AGAIN, "compile"]);
     // It lives too short to gain from being compiled ever better.
     maven.env(
         "JDK_JAVA_OPTIONS",

@@ -7,11 +7,17 @@
     reason = "a registry is waited for by the wall"
 )]
 
-use std::{collections::VecDeque, path::Path, process::Command, thread, time::Duration};
+use std::{
+    collections::VecDeque,
+    path::Path,
+    process::Command,
+    thread,
+    time::{Duration, Instant},
+};
 
 use anyhow::anyhow;
 
-use crate::run::{describe, run_and_follow};
+use crate::run::{describe, run_and_follow, tell_time};
 
 /// Before the second try, and before the third.
 const PAUSES: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(15)];
@@ -20,7 +26,11 @@ const LAST_LINES: usize = 8;
 
 /// Runs a program that may be run again, until it succeeds or has failed three times.
 pub(crate) fn download(command: &mut Command) -> anyhow::Result<()> {
-    download_with(command, &PAUSES)
+    let (shown, start) = (describe(command), Instant::now());
+    println!("$ {shown}");
+    let result = download_with(command, &PAUSES);
+    tell_time(&shown, start);
+    result
 }
 
 /// `pip install` into `folder`, in place of what a failed try has left there.
@@ -33,7 +43,6 @@ pub(crate) fn pip(folder: &Path) -> Command {
 }
 
 fn download_with(command: &mut Command, pauses: &[Duration]) -> anyhow::Result<()> {
-    println!("$ {}", describe(command));
     let mut pauses = pauses.iter();
     loop {
         let mut last = VecDeque::new();

@@ -45,14 +45,19 @@ pub(crate) fn run(command: &mut Command) -> anyhow::Result<()> {
     let status = command
         .status()
         .with_context(|| format!("cannot start `{shown}`"))?;
-    let took = start.elapsed();
-    if took >= LONG {
-        println!("{} s for `{shown}`", took.as_secs());
-    }
+    tell_time(&shown, start);
     if !status.success() {
         bail!("`{shown}` failed: {status}");
     }
     Ok(())
+}
+
+/// Says how long a program has run, if that was long.
+pub(crate) fn tell_time(shown: &str, start: Instant) {
+    let took = start.elapsed();
+    if took >= LONG {
+        println!("{} s for `{shown}`", took.as_secs());
+    }
 }
 
 /// Runs a program with its output shown; whether it succeeded, and the lines that contain one of `words`.

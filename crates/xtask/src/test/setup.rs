@@ -77,7 +77,9 @@ pub(crate) fn debian(packages: &[&str]) -> anyhow::Result<()> {
         apt.env("DEBIAN_FRONTEND", "noninteractive").arg("-qq");
         apt
     };
-    download(apt().arg("update"))?;
+    // It would only warn of a list that it could not get.
+    download(apt().args(["-o", "APT::Update::Error-Mode=any", "update"]))
+        .unwrap_or_else(|error| println!("{error:#}; the other lists may do"));
     download(
         apt()
             .args(["install", "--yes", "--no-install-recommends"])
