@@ -8,7 +8,7 @@ use halley_hub::{Lookout, News, SubscribeRequest};
 use halley_shard::{ClientAddress, Cursor, Since};
 use halley_wire::{
     answer::with_next,
-    cursor::format,
+    cursor::{format, parse},
     limits::WAIT_SECONDS_DEFAULT,
     request::{SinceSource, SubscribeForm},
 };
@@ -121,7 +121,7 @@ impl Polling {
             u64::try_from(next.as_millis()).unwrap_or(u64::MAX)
         });
         let tag = reader.cursor().filter(|_| self.has_tag && given.is_empty);
-        let answer = match tag {
+        let answer = match tag.filter(|tag| names_all_shards(tag, &given.cursor)) {
             Some(tag) => tagged(empty(StatusCode::NOT_MODIFIED), &format(tag)),
             None => {
                 if let Some(next_ms) = next_ms {
@@ -161,6 +161,14 @@ impl Polling {
     pub(crate) fn has_since(&self) -> bool {
         self.has_since
     }
+}
+
+/// Whether a reader may keep `tag` in place of `cursor`: in a shard that it does not name, each poll would begin at the head.
+fn names_all_shards(tag: &Cursor, cursor: &str) -> bool {
+    parse(cursor).is_ok_and(|cursor| {
+        let mut shards = cursor.positions().iter();
+        shards.all(|(shard, _)| tag.get(*shard).is_some())
+    })
 }
 
 impl Reader {

@@ -2,6 +2,7 @@
 
 use halley_http::HttpConfig;
 use halley_hub::HubConfig;
+use halley_shard::Settings;
 
 use crate::harness::{Node, Stream};
 
@@ -58,6 +59,27 @@ async fn a_tag_that_a_cache_changed_is_told_as_a_gap() {
         (answer.status, answer.header("etag")),
         (304, &*format!("\"{newest}\""))
     );
+}
+
+#[tokio::test]
+async fn a_tag_that_lacks_a_shard_is_replaced_by_the_first_answer() {
+    let node = Node::with(HttpConfig::default(), 2, Settings::default()).await;
+    let poll = async |tag: &str| {
+        let header = format!("if-none-match: {tag}\r\n");
+        node.get("/v1/poll?channel=/a&channel=/b&wait=0", &header)
+            .await
+    };
+    let of_one_shard = node.publish("/a", "1").await;
+    let first = poll(&format!("\"{of_one_shard}\"")).await;
+    let tag = first.header("etag");
+    assert_eq!(poll(tag).await.status, 304);
+    node.publish("/b", "2").await;
+    let header = format!("if-none-match: {tag}\r\n");
+    let next = node
+        .get("/v1/poll?channel=/a&channel=/b&wait=5", &header)
+        .await;
+    assert_eq!((first.status, next.status), (200, 200));
+    assert_eq!(next.json()["events"][0]["data"], 2);
 }
 
 #[tokio::test]
