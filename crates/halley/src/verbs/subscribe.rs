@@ -118,9 +118,14 @@ impl Reader<'_> {
             }
         };
         let (subscription, cursor) = nodes.ask(begun).await?;
-        self.subscription = subscription;
-        let gaps = given.channels.iter().map(|name| foreign(name, &cursor));
+        // Whoever goes on from between two gaps must not miss the others.
+        let old = self.subscription.cursor().unwrap_or(&cursor);
+        let gaps = given.channels.iter().map(|name| foreign(name, old));
         self.gaps.extend(gaps);
+        if let Some(last) = self.gaps.back_mut() {
+            last.cursor = cursor;
+        }
+        self.subscription = subscription;
         Ok(())
     }
 }

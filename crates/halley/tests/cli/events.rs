@@ -414,6 +414,37 @@ async fn a_subscriber_says_why_it_does_not_come_back() {
 }
 
 #[tokio::test]
+async fn only_the_last_gap_of_a_new_cluster_has_a_cursor_of_it() {
+    let mut node = Node::replica(&[]).await;
+    let grpc = node.at.grpc.to_string();
+    let printed = Scratch::new();
+    let read = || std::fs::read_to_string(printed.path()).expect("reads");
+    let mut command = halley(&["subscribe", "/a", "/b", "--server", &grpc]);
+    command.args(["--since=earliest", "--count=2", "--output=json"]);
+    command.stdout(File::create(printed.path()).expect("creates"));
+    let mut program = Process::start(command);
+    run(&["publish", "/a", "1", "--server", &grpc]).await;
+    until("the first event", async || {
+        read().contains('\n').then_some(())
+    })
+    .await;
+    node.process.kill();
+    node.data.wipe();
+    node.start_again();
+    node.ready().await;
+    run(&["publish", "/a", "2", "--server", &grpc]).await;
+    assert_eq!(program.end().await.code(), Some(0), "{}", program.said());
+    let cluster = |line: &str| {
+        let line: Value = serde_json::from_str(line).expect("JSON");
+        Some(line["cursor"].as_str()?.split_once('.')?.0.to_owned())
+    };
+    let clusters: Vec<_> = read().lines().filter_map(cluster).collect();
+    let is_new: Vec<_> = clusters.iter().map(|one| *one != clusters[0]).collect();
+    assert_eq!(is_new, [false, false, true, true], "{}", read());
+    std::fs::remove_file(printed.path()).expect("cleans up");
+}
+
+#[tokio::test]
 async fn a_subscriber_goes_on_with_a_cluster_that_begins_anew() {
     let mut node = Node::replica(&[]).await;
     let grpc = node.at.grpc.to_string();
