@@ -57,6 +57,19 @@ async fn a_client_that_copies_fayes_handshake_gets_events_under_any_ids() {
     }
 }
 
+/// Its ids begin again when its page is reloaded.
+#[tokio::test]
+async fn cometd_is_not_numbered_even_where_it_says_so() {
+    let node = Node::start().await;
+    let handshake = json!({"channel": "/meta/handshake", "minimumVersion": "1.0", "supportedConnectionTypes": NUMBERED});
+    let client = say(&node, handshake).await.json()[0]["clientId"].take();
+    for _page in 0..2 {
+        let publish = json!({"channel": "/a", "clientId": client, "id": "2", "data": 1});
+        say(&node, publish).await;
+    }
+    assert_eq!(node.get("/v1/history/a", "").await.offsets(), [1, 2]);
+}
+
 #[tokio::test]
 async fn a_subscription_without_a_leader_has_no_answer_so_that_faye_repeats_it() {
     let (leads, is_led) = watch::channel(true);

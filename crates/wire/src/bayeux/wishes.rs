@@ -38,10 +38,16 @@ impl Message {
     }
 
     /// Whether it is a handshake whose client says that it counts its messages, and repeats each under its number until it has an
-    /// answer. Faye's does so, but others have the same handshake and do not.
+    /// answer. Faye's does so, but others have the same handshake and do not. CometD's is not believed: it repeats nothing.
     #[must_use]
     pub fn numbers_messages(&self) -> bool {
-        let Asked::Handshake { types, .. } = &self.asked else {
+        let Asked::Handshake {
+            types,
+            acks: false,
+            repeats: true,
+            ..
+        } = &self.asked
+        else {
             return false;
         };
         let mut types = types.iter().flatten();
