@@ -12,7 +12,7 @@ use std::{
 };
 
 use halley_log::ShardLog;
-use halley_shard::{Cursor, Revision, ShardId};
+use halley_shard::{ChannelName, Cursor, Revision, ShardId};
 use tokio::task::{JoinHandle, LocalSet};
 
 use crate::{
@@ -36,8 +36,6 @@ use crate::{
 
 /// A cluster that is not whole this long after the last fault hangs.
 const WHOLE_WITHIN: Duration = Duration::from_secs(180);
-/// Clients that have a session; the first confirms what it gets.
-const SESSIONS: u64 = 4;
 /// Violations that the line of a failed run names.
 const NAMED: usize = 3;
 
@@ -68,6 +66,8 @@ pub(crate) struct Broker {
     pub(crate) silence: Silence,
     /// The highest revision of each shard that was acknowledged.
     acknowledged: RefCell<BTreeMap<ShardId, Revision>>,
+    /// The revision of each event that was acknowledged, by its channel and offset.
+    pub(crate) stored: RefCell<BTreeMap<(ChannelName, u64), Revision>>,
     /// Faults so far that had an effect, by kind, and those that had none.
     faults: RefCell<BTreeMap<&'static str, u64>>,
     missed: RefCell<BTreeMap<&'static str, u64>>,
@@ -132,7 +132,7 @@ async fn story(broker: &Rc<Broker>, actors: &LocalSet) -> Result<(), String> {
     for index in 0..plan.subscribers {
         reading.push(actors.spawn_local(subscribers::run(Rc::clone(broker), index)));
     }
-    for number in 0..SESSIONS {
+    for number in 0..sessions::CLIENTS {
         reading.push(actors.spawn_local(sessions::run(Rc::clone(broker), number)));
     }
     let mut watching = vec![actors.spawn_local(witness::barriers(Rc::clone(broker)))];
@@ -203,6 +203,7 @@ impl Broker {
             fault_value: Cell::new(publishers::FAULT_VALUES_FROM),
             silence: Silence::default(),
             acknowledged: RefCell::default(),
+            stored: RefCell::default(),
             faults: RefCell::default(),
             missed: RefCell::default(),
         }

@@ -164,6 +164,8 @@ async fn attempt(
     let result = result.map(|result| {
         result.map(|(published, cursor)| {
             broker.acknowledges(&cursor);
+            let event = (channel.clone(), published.offset.get());
+            broker.stored.borrow_mut().insert(event, published.revision);
             published
         })
     });

@@ -1,10 +1,13 @@
 //! Clients that can hold no cursor: they have a session, and ask a replica or an edge for its events, each time another one, or
 //! mostly the same.
 //!
-//! Invariant: of each channel every event comes once and in order, or its loss is told; a client that confirms nothing may
-//! be given one again, marked. No session ends by itself.
+//! Invariant: of each channel every event comes once and in order, or its loss is told; a client that neither confirms nor
+//! numbers its requests may be given one again, marked. No session ends by itself.
 
-use std::{collections::BTreeMap, rc::Rc, time::Duration};
+mod heard;
+mod late;
+
+use std::{rc::Rc, time::Duration};
 
 use halley_env::Rng as _;
 use halley_hub::Delivery;
@@ -16,6 +19,16 @@ use halley_shard::{
 
 use crate::{broker::Broker, node::Role, publishers, readers, regular, seeded::SeededRng};
 
+use heard::Heard;
+use late::Late;
+
+/// So many there are in a run.
+pub(crate) const CLIENTS: u64 = 5;
+/// Of a hundred numbered requests, those that arrive late; and those that do not wait, as beside other messages.
+const LATE: u64 = 20;
+const NOT_WAITING: u64 = 15;
+/// And those whose wait may end between two events.
+const SHORT: u64 = 70;
 /// Of a hundred answers, those that do not arrive.
 const LOST: u64 = 15;
 /// Of a hundred requests of a regular client, those that go where the last one went.
@@ -23,14 +36,43 @@ const SAME_NODE: u64 = 85;
 /// How long a client waits for events, at most.
 const WAIT: Duration = Duration::from_secs(2);
 
+/// How a client tells that an answer has arrived.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// By the answer's number: CometD with the ack extension.
+    Confirms,
+    /// By a request that waits: CometD without it.
+    Plain,
+    /// By a request with a higher number: Faye with `halley-numbered`.
+    Numbered,
+}
+
 /// One client's whole life, until it has seen everything.
 pub(crate) async fn run(broker: Rc<Broker>, number: u64) -> Result<(), String> {
-    let confirms = number.is_multiple_of(2);
     let rng = SeededRng::new(broker.plan.seed ^ (0x7365_7373 + number));
-    let mut client = Client::begin(Rc::clone(&broker), rng, (confirms, number >= 2)).await;
+    let habits = match number {
+        0 | 2 => (Kind::Confirms, number == 2),
+        1 | 3 => (Kind::Plain, number == 3),
+        _ => (Kind::Numbered, rng.chance(50)),
+    };
+    let mut client = Client::begin(Rc::clone(&broker), rng, habits).await;
+    if client.kind == Kind::Numbered {
+        client.give_up_first().await;
+    }
     while !broker.silence.is_over() {
-        client.ask(WAIT).await?;
+        let is_short = client.kind == Kind::Numbered && client.rng.chance(SHORT);
+        let wait = if is_short {
+            client.rng.millis(10, 300)
+        } else {
+            WAIT
+        };
+        client.ask(wait).await?;
         client.pause().await;
+    }
+    if client.kind == Kind::Numbered {
+        // Its cohort would keep a short wait.
+        client.member = None;
+        client.late.end().await;
     }
     // Faults are over, and nothing more is published: everything comes.
     while !client.ask(2 * WAIT).await? || client.failed {}
@@ -45,60 +87,71 @@ struct Client {
     interests: Vec<Interest>,
     /// Most of an answer.
     items: usize,
-    confirms: bool,
+    kind: Kind,
     /// It keeps its connection; and the node at which it is a cohort's member.
     is_regular: bool,
     member: Option<(Role, Cohort<()>)>,
     shown: i64,
     requests: u64,
+    /// The request that a numbered client repeats until it has an answer.
+    unanswered: Option<Asked>,
+    late: Late,
     /// The last answer did not arrive.
     failed: bool,
     /// It has waited, and had an answer.
     has_waited: bool,
-    /// The newest event of each channel, or what was told to be gone.
-    heard: BTreeMap<ChannelName, u64>,
-    /// It was told of a gap whose end is not known.
-    has_open_gap: bool,
+    heard: Heard,
 }
 
 impl Client {
-    async fn begin(
-        broker: Rc<Broker>,
-        rng: SeededRng,
-        (confirms, is_regular): (bool, bool),
-    ) -> Self {
+    async fn begin(broker: Rc<Broker>, rng: SeededRng, (kind, is_regular): (Kind, bool)) -> Self {
         // All of a run read the same, so that some wait together.
         let common = SeededRng::new(broker.plan.seed ^ 0x7265_6164);
         let pattern = ["/**", "/c0/*", "/c1/*"][common.place(3)];
         let pattern = ChannelPattern::parse(pattern).expect("valid");
         let channel = publishers::channel(common.below(broker.plan.channels));
         let interests = vec![Interest::Pattern(pattern), Interest::Channel(channel)];
-        let name = open(&broker, &rng, confirms, &interests).await;
+        let name = open(&broker, &rng, kind, &interests).await;
         Self {
             broker,
             rng,
             name,
             interests,
             items: common.between(1, 20) as usize,
-            confirms,
+            kind,
             is_regular,
             member: None,
             shown: 0,
             requests: 0,
+            unanswered: None,
+            late: Late::default(),
             failed: true,
             has_waited: false,
-            heard: BTreeMap::new(),
-            has_open_gap: false,
+            heard: Heard::default(),
         }
     }
 
     fn who(&self) -> &'static str {
-        match (self.is_regular, self.confirms) {
-            (false, true) => "a session that confirms",
-            (false, false) => "a session",
-            (true, true) => "a regular session that confirms",
-            (true, false) => "a regular session",
+        match (self.is_regular, self.kind) {
+            (false, Kind::Confirms) => "a session that confirms",
+            (false, Kind::Plain) => "a session",
+            (false, Kind::Numbered) => "a numbered session",
+            (true, Kind::Confirms) => "a regular session that confirms",
+            (true, Kind::Plain) => "a regular session",
+            (true, Kind::Numbered) => "a regular numbered session",
         }
+    }
+
+    /// Faye connects before it subscribes. That request is late; its repeat was answered while the log had nothing of the session.
+    async fn give_up_first(&mut self) {
+        let asked = Asked {
+            wait: WAIT,
+            holds: true,
+            ..self.next_request(WAIT)
+        };
+        self.unanswered = None;
+        self.late.send(&self.broker, &self.rng, asked);
+        tokio::time::sleep(self.rng.millis(0, 1_000)).await;
     }
 
     /// Between two requests; nothing is kept of a node that goes meanwhile.
@@ -117,14 +170,63 @@ impl Client {
     /// Asks for events once; whether none came although it waited for them.
     async fn ask(&mut self, wait: Duration) -> Result<bool, String> {
         let member = self.member.take().filter(|_| self.rng.chance(SAME_NODE));
-        let (role, cohort) = member.unzip();
+        let (role, mut cohort) = member.unzip();
         let Some(role) = role.or_else(|| self.broker.pick(&self.rng)) else {
             tokio::time::sleep(Duration::from_millis(100)).await;
             return Ok(false);
         };
+        let is_repeat = self.unanswered.is_some();
+        let asked = self.next_request(wait);
+        let wait = asked.wait;
+        if self.kind == Kind::Numbered && !self.broker.calm() && self.rng.chance(LATE) {
+            self.late.send(&self.broker, &self.rng, asked);
+            return Ok(false);
+        }
+        let answered = served(&role, self.is_regular.then_some(&mut cohort), asked).await;
+        let cohort = cohort.filter(|_| answered.is_some());
+        self.member = cohort.map(|cohort| (role.clone(), cohort));
+        let is_lost = !self.broker.calm() && self.rng.chance(LOST);
+        let (node, told) = (role.node, outcome(answered.as_ref()));
+        let what = format_args!(
+            "asks {node} by request {} for what follows {} within {wait:?}: {told}{}",
+            self.requests,
+            self.shown,
+            if is_lost { ", which is lost" } else { "" }
+        );
+        self.broker.trace.say(format_args!("{}", self.who()), what);
+        match answered {
+            Some(Err(Refused::Unknown)) => return Err(format!("{} is over", self.who())),
+            Some(Ok(answered)) if !is_lost => {
+                (self.failed, self.unanswered) = (false, None);
+                self.has_waited |= !wait.is_zero();
+                self.shown = answered.number.unwrap_or_default();
+                let is_quiet = answered.given.is_empty() && !wait.is_zero() && !is_repeat;
+                self.take(&answered)?;
+                return Ok(is_quiet);
+            }
+            _ => self.failed = true,
+        }
+        if self.kind == Kind::Plain && !self.has_waited {
+            // Before it has ever waited it cannot say that an answer did not arrive: it begins anew.
+            let (rng, habits) = (
+                SeededRng::new(self.rng.next_u64()),
+                (self.kind, self.is_regular),
+            );
+            self.member = None;
+            *self = Self::begin(Rc::clone(&self.broker), rng, habits).await;
+        }
+        Ok(false)
+    }
+
+    fn next_request(&mut self, wait: Duration) -> Asked {
+        if let Some(unanswered) = &self.unanswered {
+            return unanswered.clone();
+        }
         self.requests += 1;
+        let is_numbered = self.kind == Kind::Numbered;
         // After a failure clients do not want to wait.
-        let wait = if self.failed { Duration::ZERO } else { wait };
+        let waits_not = self.failed || (is_numbered && self.rng.chance(NOT_WAITING));
+        let wait = if waits_not { Duration::ZERO } else { wait };
         let asked = Asked {
             name: self.name,
             request: self.requests.to_string(),
@@ -139,119 +241,44 @@ impl Client {
                 scanned: 1_000,
             },
         };
-        let answered = self.connect(&role, cohort, asked).await;
-        let is_lost = !self.broker.calm() && self.rng.chance(LOST);
-        let node = role.node;
-        let told = match &answered {
-            None => "nothing: it went".to_owned(),
-            Some(Err(refused)) => refused.to_string(),
-            Some(Ok(answered)) => {
-                let marked = if answered.again { " again" } else { "" };
-                format!("{}{marked} up to {:?}", told(answered), answered.number)
-            }
-        };
-        let what = format_args!(
-            "asks {node} for what follows {} within {wait:?}: {told}{}",
-            self.shown,
-            if is_lost { ", which is lost" } else { "" }
-        );
-        self.broker.trace.say(format_args!("{}", self.who()), what);
-        match answered {
-            Some(Err(Refused::Unknown)) => return Err(format!("{} is over", self.who())),
-            Some(Ok(answered)) if !is_lost => {
-                self.failed = false;
-                self.has_waited |= !wait.is_zero();
-                self.shown = answered.number.unwrap_or_default();
-                let is_quiet = answered.given.is_empty() && !wait.is_zero();
-                self.take(&answered)?;
-                return Ok(is_quiet);
-            }
-            _ => self.failed = true,
-        }
-        if !self.confirms && !self.has_waited {
-            // Before it has ever waited it cannot say that an answer did not arrive: it begins anew.
-            let (rng, habits) = (
-                SeededRng::new(self.rng.next_u64()),
-                (false, self.is_regular),
-            );
-            self.member = None;
-            *self = Self::begin(Rc::clone(&self.broker), rng, habits).await;
-        }
-        Ok(false)
-    }
-
-    /// What a node answers; nothing where it goes first.
-    async fn connect(
-        &mut self,
-        role: &Role,
-        mut cohort: Option<Cohort<()>>,
-        asked: Asked,
-    ) -> Option<Result<Answered, Refused>> {
-        let asking = Box::pin(async {
-            match self.is_regular {
-                true => regular::connect(&role.sessions, &mut cohort, asked).await,
-                false => role.sessions.connect(asked).await,
-            }
-        });
-        let answered = tokio::select! {
-            biased;
-            () = role.process.gone() => return None,
-            answered = role.process.does(asking) => answered,
-        };
-        self.member = cohort.map(|cohort| (role.clone(), cohort));
-        Some(answered)
+        self.unanswered = is_numbered.then(|| asked.clone());
+        asked
     }
 
     fn take(&mut self, answered: &Answered) -> Result<(), String> {
+        let may_repeat = answered.again && self.kind != Kind::Numbered;
         for delivery in answered.given.iter() {
-            match delivery {
-                Delivery::Event { event, .. } => {
-                    let event = event.event();
-                    let (channel, offset) = (event.channel(), event.offset().get());
-                    let last = self.heard.get(channel).copied();
-                    if answered.again && last.is_some_and(|last| offset <= last) {
-                        continue;
-                    }
-                    if last.is_some_and(|last| offset != last + 1) {
-                        let who = self.who();
-                        let last = last.unwrap_or_default();
-                        return Err(format!("{who} got {channel} {offset} after {last}"));
-                    }
-                    self.heard.insert(channel.clone(), offset);
-                }
-                Delivery::Gap { gap, .. } => match (&gap.subject, gap.next) {
-                    (Interest::Channel(name), Some(next)) => {
-                        let gone = next.get() - 1;
-                        let heard = self.heard.entry(name.clone()).or_insert(gone);
-                        *heard = gone.max(*heard);
-                    }
-                    (subject, _) => {
-                        self.heard.retain(|channel, _| match subject {
-                            Interest::Channel(name) => name != channel,
-                            Interest::Pattern(_) => false,
-                        });
-                        self.has_open_gap = true;
-                    }
-                },
-            }
+            let taken = self.heard.take(delivery, may_repeat);
+            taken.map_err(|wrong| format!("{} {wrong}", self.who()))?;
         }
         Ok(())
     }
 
-    /// Whether it has heard of the newest event of every channel that it reads, unless that is older than its subscription.
+    /// Whether it has heard of the first and the newest event since its subscription, of every channel that it reads.
     async fn has_all(&self) -> Result<(), String> {
         let Some(log) = self.broker.nodes.iter().find_map(|node| node.log()) else {
             return Ok(());
         };
         let (who, shards) = (self.who(), self.broker.plan.shards);
         let reads = |channel: &ChannelName| self.interests.iter().any(|one| one.matches(channel));
-        if let Some(channel) = self.heard.keys().find(|channel| !reads(channel)) {
+        if let Some(channel) = self.heard.last.keys().find(|channel| !reads(channel)) {
             return Err(format!("{who} got {channel}"));
         }
         let starts = self.starts(log.as_ref()).await;
         let channels = (0..self.broker.plan.channels).map(publishers::channel);
         for channel in channels.filter(reads) {
             let shard = shards.shard_of(channel.hash64());
+            let start = starts.get(usize::from(shard.get()));
+            if let Some(first) = self.heard.first.get(&channel)
+                && let Some(before) = self
+                    .broker
+                    .stored
+                    .borrow()
+                    .get(&(channel.clone(), first - 1))
+                && start.is_some_and(|start| before > start)
+            {
+                return Err(format!("{who} heard {channel} only from {first} on"));
+            }
             let at_least = log.barrier(shard, WAIT).await.unwrap_or(Revision::ZERO);
             let all = readers::history(log.as_ref(), shard, &channel, at_least, WAIT).await;
             let all = all.ok().flatten().unwrap_or_default();
@@ -261,14 +288,13 @@ impl Client {
             }) else {
                 continue;
             };
-            let start = starts.get(usize::from(shard.get()));
             let is_new = start.is_some_and(|start| newest.revision() > *start);
             let newest = newest.offset().get();
-            match self.heard.get(&channel) {
+            match self.heard.last.get(&channel) {
                 Some(heard) if newest > *heard => {
                     return Err(format!("{who} heard {channel} up to {heard}, not {newest}"));
                 }
-                None if is_new && !self.has_open_gap => {
+                None if is_new && !self.heard.has_open_gap(&channel) => {
                     return Err(format!("{who} heard nothing of {channel}, not {newest}"));
                 }
                 _ => {}
@@ -294,6 +320,37 @@ impl Client {
     }
 }
 
+/// What a node answers, by a `cohort` to a client that keeps its connection; nothing where it goes first.
+async fn served(
+    role: &Role,
+    cohort: Option<&mut Option<Cohort<()>>>,
+    asked: Asked,
+) -> Option<Result<Answered, Refused>> {
+    let asking = Box::pin(async {
+        match cohort {
+            Some(cohort) => regular::connect(&role.sessions, cohort, asked).await,
+            None => role.sessions.connect(asked).await,
+        }
+    });
+    tokio::select! {
+        biased;
+        () = role.process.gone() => None,
+        answered = role.process.does(asking) => Some(answered),
+    }
+}
+
+/// That, for the trace.
+fn outcome(answered: Option<&Result<Answered, Refused>>) -> String {
+    match answered {
+        None => "nothing: it went".to_owned(),
+        Some(Err(refused)) => refused.to_string(),
+        Some(Ok(answered)) => {
+            let marked = if answered.again { " again" } else { "" };
+            format!("{}{marked} up to {:?}", told(answered), answered.number)
+        }
+    }
+}
+
 /// What came, in few words.
 fn told(answered: &Answered) -> String {
     let word = |delivery: &Delivery| match delivery {
@@ -313,10 +370,10 @@ fn told(answered: &Answered) -> String {
 }
 
 /// Opens a session that reads `interests`, with patience.
-async fn open(broker: &Broker, rng: &SeededRng, confirms: bool, interests: &[Interest]) -> Name {
+async fn open(broker: &Broker, rng: &SeededRng, kind: Kind, interests: &[Interest]) -> Name {
     loop {
         if let Some(role) = broker.pick(rng)
-            && let Some(name) = opened(&role, confirms, interests).await
+            && let Some(name) = opened(&role, kind, interests).await
         {
             return name;
         }
@@ -324,14 +381,17 @@ async fn open(broker: &Broker, rng: &SeededRng, confirms: bool, interests: &[Int
     }
 }
 
-async fn opened(role: &Role, confirms: bool, interests: &[Interest]) -> Option<Name> {
+async fn opened(role: &Role, kind: Kind, interests: &[Interest]) -> Option<Name> {
     let habits = Habits {
-        acks: confirms,
+        acks: kind == Kind::Confirms,
         ..Habits::default()
     };
     let opening = async {
-        let name = role.sessions.open(habits).await.ok()?;
-        let name = role.sessions.find(&name).await.ok()?;
+        let name = match kind {
+            Kind::Numbered => role.sessions.open_numbered(habits).await,
+            Kind::Confirms | Kind::Plain => role.sessions.open(habits).await,
+        };
+        let name = role.sessions.find(&name.ok()?).await.ok()?;
         let subscribed = role.sessions.subscribe(&name, interests.to_vec()).await;
         subscribed.ok().map(|()| name)
     };

@@ -12,7 +12,9 @@ use crate::{Refused, limits::READ_TIME, reading::Place, sessions::Record, settli
 impl Connecting {
     /// Whether the log notes its answer even without events.
     pub(super) fn notes_empty(&self, record: &Record) -> bool {
-        self.is_early(record) || (self.is_numbered() && record.session.is_some())
+        // Planted: see docs/internals/planted-bugs.md.
+        let is_final = self.is_numbered() && !cfg!(halley_bug = "empty_answer_unnoted");
+        self.is_early(record) || (is_final && record.session.is_some())
     }
 
     /// Whether it is answered while an older request of its client may still wait.

@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 
 use halley_hub::{Delivery, Told};
 use halley_log::{Cluster, LogError};
-use halley_shard::{Retained as _, Revision};
+use halley_shard::{ChannelName, GapReason, Interest, Retained as _, Revision};
 
 use super::{Answered, Begin, Connecting, came};
 use crate::{
@@ -41,6 +41,10 @@ impl Connecting {
 
     /// Whether it is one, and a later one was answered already.
     pub(crate) fn is_late(&self, record: &Record) -> bool {
+        // Planted: see docs/internals/planted-bugs.md.
+        if cfg!(halley_bug = "late_number_served") {
+            return false;
+        }
         let order = |request| self.compared_with(request);
         record.given().and_then(|given| order(&given.request)) == Some(Ordering::Less)
     }
@@ -90,7 +94,7 @@ impl Connecting {
         let shards = usize::from(cluster.shards.get());
         let to = begin.until.as_deref().unwrap_or_default();
         let (mut given, reached) = self.read_until(record, begin, to).await?;
-        given.retain(|delivery| !is_event_after(delivery, to, cluster));
+        given.retain_mut(|delivery| keep_until(delivery, to, cluster));
         let place = Place {
             each: to.iter().take(shards).copied().map(Some).collect(),
             owes_gaps: to.len() > shards || (reached.owes_gaps && self.sessions.may_owe()),
@@ -133,11 +137,24 @@ fn number(request: &str) -> Option<u32> {
     u32::from_str_radix(request.trim_matches('"'), 36).ok()
 }
 
-/// A gap is none, wherever it lies: it may stand for events of the first answer.
-fn is_event_after(delivery: &Delivery, to: &[Revision], cluster: Cluster) -> bool {
-    let Delivery::Event { event, .. } = delivery else {
-        return false;
+/// Whether it belongs into an answer that ends at `to`. A gap behind that does, as it may stand for events of the first answer; but
+/// without its end, as the next node may still have the events from `to` on.
+fn keep_until(delivery: &mut Delivery, to: &[Revision], cluster: Cluster) -> bool {
+    let is_after = |channel: &ChannelName, revision| {
+        let shard = cluster.shards.shard_of(channel.hash64());
+        Some(&revision) > to.get(usize::from(shard.get()))
     };
-    let shard = cluster.shards.shard_of(event.event().channel().hash64());
-    Some(&event.event().revision()) > to.get(usize::from(shard.get()))
+    match delivery {
+        // Planted: see docs/internals/planted-bugs.md.
+        Delivery::Event { .. } if cfg!(halley_bug = "repeat_reads_on") => true,
+        Delivery::Event { event, .. } => {
+            !is_after(event.event().channel(), event.event().revision())
+        }
+        Delivery::Gap { gap, .. } => {
+            if matches!(&gap.subject, Interest::Channel(name) if is_after(name, gap.revision)) {
+                (gap.next, gap.reason) = (None, GapReason::Unknown);
+            }
+            true
+        }
+    }
 }

@@ -98,7 +98,12 @@ async fn a_repeat_tells_a_gap_for_events_that_are_gone() {
     nodes.publish("/a", 2).await;
     nodes.publish("/a", 3).await;
     settle().await;
-    assert_eq!(told(&nodes, (1, &name), 2, LONG).await, ["/a!"]);
+    let repeated = nodes.connect(1, asked(&name, 2, 0, LONG)).await;
+    let given = repeated.expect("an answer").given;
+    let [Delivery::Gap { gap, .. }] = given.iter().collect::<Vec<_>>()[..] else {
+        panic!("{given:?}")
+    };
+    assert_eq!((gap.subject.as_str(), gap.next), ("/a", None));
     // This node saw them come, and still has them.
     assert_eq!(told(&nodes, (0, &name), 3, LONG).await, ["/a=2", "/a=3"]);
 }
