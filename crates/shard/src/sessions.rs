@@ -18,7 +18,7 @@ use crate::{
 
 use changing::{Effect, FETCHED_TOGETHER};
 
-/// Names a session: 16 random bytes.
+/// Names a session: 16 bytes, at least 12 of them random.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId(pub [u8; 16]);
 

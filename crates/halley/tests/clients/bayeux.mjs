@@ -16,7 +16,7 @@ import { createInterface } from "node:readline";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { cluster, until } from "./cluster.mjs";
 import { start } from "./ending.mjs";
-import { COMETD, speaking } from "./speaking.mjs";
+import { COMETD, isNumbered, speaking } from "./speaking.mjs";
 
 const given = Object.fromEntries(process.argv.slice(2).map((pair) => pair.split("=")));
 const { clients: count = 3, seconds = 16, away = 3, only = "", together } = given;
@@ -116,19 +116,20 @@ async function cometd(url, transport, confirms, channels, onEvent, onAnswer = ()
 async function faye_(url, transport, channels, onEvent, { numbered } = {}) {
   const client = new faye.Client(url, { timeout: 30, retry: 0.2 });
   if (transport === "long-polling") client.disable("websocket");
-  let handshakes = 0;
+  const names = [];
   client.addExtension({
     outgoing(message, done) {
       if (numbered) message.supportedConnectionTypes?.push("halley-numbered");
       done(message);
     },
     incoming(message, done) {
-      handshakes += message.channel === "/meta/handshake" && message.successful;
+      if (message.channel === "/meta/handshake" && message.successful) names.push(message.clientId);
       done(message);
     },
   });
   for (const [index, channel] of channels.entries()) await client.subscribe(channel, index ? () => {} : onEvent);
-  return { client, handshakes: () => handshakes, close: () => client.disconnect() };
+  assert.equal(isNumbered(names[0]), Boolean(numbered), `the session of Faye by ${transport} is numbered`);
+  return { client, handshakes: () => names.length, close: () => client.disconnect() };
 }
 
 /** CometD's clients in Java: one process for all of them. */

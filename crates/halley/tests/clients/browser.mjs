@@ -18,6 +18,7 @@ import { classic } from "./classic.mjs";
 import { cluster, until } from "./cluster.mjs";
 import { DEMOS } from "./demos.mjs";
 import { hasNginx, nginx } from "./proxy.mjs";
+import { isNumbered } from "./speaking.mjs";
 
 const SOURCE = new URL("../../../http/assets/halley.mjs", import.meta.url);
 const require = createRequire(`${process.env.HALLEY_TEST_CLIENTS}/`);
@@ -384,18 +385,29 @@ for (const [name, more, expected] of [
 CASES["Faye's client without WebSockets"] = async ({ open }) => {
   const page = await open();
   await page.addScriptTag({ path: join(process.env.HALLEY_TEST_CLIENTS, "node_modules/faye/client/faye-browser-min.js") });
-  const heard = await page.evaluate(async (node, name) => {
-    const client = new Faye.Client(`${node}/bayeux`, { retry: 0.5 });
-    client.disable("websocket");
-    const events = [];
-    await client.subscribe(name, (data) => events.push(data.length));
-    // More than an address takes.
-    await client.publish(name, "x".repeat(50_000));
-    while (events.length === 0) await new Promise((resolve) => setTimeout(resolve, 20));
-    await client.disconnect();
-    return events;
-  }, nodes.urls[0], unique());
-  assert.deepEqual(heard, [50_000]);
+  const manual = readFileSync(new URL("../../../../docs/protocols/bayeux.md", import.meta.url), "utf8");
+  const [, numbering] = /```js\n([^`]*halley-numbered[^`]*)```/.exec(manual);
+  for (const lines of ["", numbering]) {
+    const { heard, clientId } = await page.evaluate(async (node, name, more) => {
+      const client = new Faye.Client(`${node}/bayeux`, { retry: 0.5 });
+      client.disable("websocket");
+      new Function("client", more)(client);
+      const seen = { heard: [] };
+      client.addExtension({
+        incoming(message, done) {
+          seen.clientId ||= message.clientId;
+          done(message);
+        },
+      });
+      await client.subscribe(name, (data) => seen.heard.push(data.length));
+      // More than an address takes.
+      await client.publish(name, "x".repeat(50_000));
+      while (seen.heard.length === 0) await new Promise((resolve) => setTimeout(resolve, 20));
+      await client.disconnect();
+      return seen;
+    }, nodes.urls[0], unique(), lines);
+    assert.deepEqual([heard, isNumbered(clientId)], [[50_000], lines === numbering]);
+  }
   return {};
 };
 

@@ -62,3 +62,6 @@ export function speaking(cluster) {
 
   return { next, say, open, publish, hear, wait };
 }
+
+/** Whether nodes order the connects of the session with this name by their ids: see `Name` in halley-session. */
+export const isNumbered = (clientId) => Buffer.from(clientId, "base64url").toString("latin1", 6, 10) === "nmbr";

@@ -38,7 +38,8 @@ impl Message {
     }
 
     /// Whether it is a handshake whose client says that it counts its messages, and repeats each under its number until it has an
-    /// answer. Faye's does so, but others have the same handshake and do not. CometD's is not believed: it repeats nothing.
+    /// answer. Faye's does so, but others have the same handshake and do not. A handshake with `minimumVersion` or the ack
+    /// extension is not believed: those are CometD's, which repeats nothing.
     #[must_use]
     pub fn numbers_messages(&self) -> bool {
         let Asked::Handshake {
