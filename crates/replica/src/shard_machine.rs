@@ -39,11 +39,16 @@ impl ShardMachine {
 
 impl Machine for ShardMachine {
     fn apply(&self, payload: Bytes) -> Answer {
-        let (time, parts) = match codec::read_entry(&payload) {
-            Ok(entry) => entry,
-            Err(error) => unreachable_entry(&error),
-        };
+        let (time, parts) =
+            codec::read_entry(&payload).unwrap_or_else(|error| unreachable_entry(&error));
         Answer::Shard(self.source.change(|feed| feed.apply_entry(time, parts)))
+    }
+
+    fn apply_unanswered(&self, payload: Bytes) {
+        let (time, parts) =
+            codec::read_entry(&payload).unwrap_or_else(|error| unreachable_entry(&error));
+        self.source
+            .change(|feed| feed.apply_entry_unanswered(time, parts));
     }
 
     fn is_read(&self) -> bool {

@@ -42,7 +42,7 @@ pub(crate) struct Answer {
     pub(crate) submission: Option<u64>,
 }
 
-/// An answer as it is kept: there are very many to single events.
+/// An answer as it is made and kept: there are very many to single events, and those allocate nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Said {
     One(Published),
@@ -52,26 +52,27 @@ pub(crate) enum Said {
 // A client's stream has a thousand of them.
 const _: () = assert!(size_of::<(u64, Answer)>() <= 56);
 
-impl Answer {
-    pub(crate) fn new(reply: &Reply, submission: Option<u64>) -> Self {
-        let one = match reply {
-            Reply::Published(results) => match results[..] {
-                [Ok(one)] => Some(one),
-                _ => None,
-            },
-            _ => None,
-        };
-        let said = one.map_or_else(|| Said::Other(Box::new(reply.clone())), Said::One);
-        Self { said, submission }
+impl From<Reply> for Said {
+    fn from(reply: Reply) -> Self {
+        if let Reply::Published(results) = &reply
+            && let [Ok(one)] = results[..]
+        {
+            return Self::One(one);
+        }
+        Self::Other(Box::new(reply))
     }
+}
 
-    fn reply(&self) -> Reply {
-        match &self.said {
-            Said::One(one) => Reply::Published(vec![Ok(*one)]),
-            Said::Other(reply) => Reply::clone(reply),
+impl Said {
+    pub(crate) fn into_reply(self) -> Reply {
+        match self {
+            Self::One(one) => Reply::Published(vec![Ok(one)]),
+            Self::Other(reply) => *reply,
         }
     }
+}
 
+impl Answer {
     /// How many results it counts for.
     pub(crate) fn results(&self) -> u64 {
         match &self.said {
@@ -212,7 +213,7 @@ impl Producers {
                 Origin::Node => false,
                 Origin::Client { submission } => answer.submission != Some(submission),
             };
-            let reply = answer.reply();
+            let reply = answer.said.clone().into_reply();
             return Some(if again { repeated(reply) } else { reply });
         }
         let floor = producer.map_or(0, |producer| producer.floor());
@@ -264,7 +265,7 @@ impl Producers {
         Ok(())
     }
 
-    fn remember(&mut self, from: ClientAddress, stamp: Stamp, reply: &Reply, now: Time) {
+    fn remember(&mut self, from: ClientAddress, stamp: Stamp, said: Said, now: Time) {
         let hash = xxh3_64(&stamp.producer.0);
         match self.find(stamp.producer).map(|known| known.ended) {
             None => self.insert(Arc::new(Producer {
@@ -299,7 +300,7 @@ impl Producers {
             Origin::Node => None,
             Origin::Client { submission } => Some(submission),
         };
-        let answer = Answer::new(reply, submission);
+        let answer = Answer { said, submission };
         producer.results += answer.results();
         producer.answers.insert(stamp.sequence, answer);
         let bound = if producer.client {
@@ -322,21 +323,21 @@ impl Shard {
         &mut self,
         from: ClientAddress,
         stamp: Stamp,
-        work: impl FnOnce(&mut Self) -> Reply,
-    ) -> Reply {
+        work: impl FnOnce(&mut Self) -> Said,
+    ) -> Said {
         // Planted: see docs/internals/planted-bugs.md.
         if !cfg!(halley_bug = "producer_unchecked")
             && let Some(reply) = self.producers.known(stamp)
         {
-            return reply;
+            return reply.into();
         }
         if let Err(refusal) = self.producers.room_for(from, stamp, &self.shares) {
-            return Reply::Refused(refusal);
+            return Reply::Refused(refusal).into();
         }
-        let reply = work(self);
+        let said = work(self);
         let now = self.now();
-        self.producers.remember(from, stamp, &reply, now);
-        reply
+        self.producers.remember(from, stamp, said.clone(), now);
+        said
     }
 }
 

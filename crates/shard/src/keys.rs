@@ -3,16 +3,18 @@
 //! Invariant: what is remembered is bounded in bytes, all together and of one client address, and no key is forgotten
 //! before its time.
 
-use std::sync::Arc;
+use std::{hint::black_box, sync::Arc};
 
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
 use crate::{
-    ChannelName, ClientAddress, IdempotencyKey, Published, Refusal, Shares, Time,
+    ChannelName, ClientAddress, Published, Refusal, Shares, Time,
     cow::{Keyed, Ordered, Table},
     dedupe::is_old,
     limits,
+    name::hash_of,
     offer::Offer,
+    prefetch,
     usage::Usage,
 };
 
@@ -22,34 +24,41 @@ const KEY_OVERHEAD_BYTES: u64 = 160;
 /// A key in its scope and channel.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct KeyId {
-    pub(crate) key: IdempotencyKey,
+    hash: u64,
+    /// The scope, then the key.
+    text: Box<str>,
+    scope_bytes: usize,
     pub(crate) channel: ChannelName,
 }
 
 impl KeyId {
-    pub(crate) fn new(key: IdempotencyKey, channel: ChannelName) -> Self {
-        Self { key, channel }
+    pub(crate) fn new((scope, key): (&str, &str), channel: ChannelName) -> Self {
+        Self {
+            hash: key_hash((scope, key), channel.as_str()),
+            text: [scope, key].concat().into(),
+            scope_bytes: scope.len(),
+            channel,
+        }
     }
 
-    fn hash(&self) -> u64 {
-        let mut hasher = Xxh3::new();
-        for part in [&self.key.scope, &self.key.key, self.channel.as_str()] {
-            hasher.update(&(part.len() as u64).to_le_bytes());
-            hasher.update(part.as_bytes());
-        }
-        hasher.digest()
+    pub(crate) fn scope_and_key(&self) -> (&str, &str) {
+        self.text.split_at(self.scope_bytes)
     }
 
     fn bytes(&self) -> u64 {
-        let own = self.key.scope.len() + self.key.key.len() + self.channel.as_str().len();
-        KEY_OVERHEAD_BYTES + own as u64
+        KEY_OVERHEAD_BYTES + (self.text.len() + self.channel.as_str().len()) as u64
     }
+}
+
+/// Where a key lies in the table. It is never stored, and orders nothing that is.
+fn key_hash((scope, key): (&str, &str), channel: &str) -> u64 {
+    let seed = xxh3_64_with_seed(scope.as_bytes(), hash_of(channel));
+    xxh3_64_with_seed(key.as_bytes(), seed)
 }
 
 /// One remembered key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Key {
-    hash: u64,
     pub(crate) id: KeyId,
     /// xxh3-128 of everything that makes content the same.
     pub(crate) fingerprint: u128,
@@ -61,7 +70,7 @@ pub(crate) struct Key {
 impl Keyed for Arc<Key> {
     type Key = KeyId;
     fn hash(&self) -> u64 {
-        self.hash
+        self.id.hash
     }
     fn key(&self) -> &KeyId {
         &self.id
@@ -98,7 +107,7 @@ impl Keys {
         offer: &Offer<'_>,
         now: Time,
     ) -> Result<Option<Published>, Refusal> {
-        let known = self.all.get(id.hash(), id);
+        let known = self.all.get(id.hash, id);
         let Some(known) = known.filter(|known| !is_old(known.published.time, now)) else {
             return Ok(None);
         };
@@ -164,7 +173,6 @@ impl Keys {
     ) {
         self.usage.add(client, id.bytes());
         let key = Arc::new(Key {
-            hash: id.hash(),
             id,
             fingerprint,
             published,
@@ -191,21 +199,46 @@ impl Keys {
     }
 
     pub(crate) fn expire(&mut self, now: Time) {
-        for _ in 0..limits::EXPIRED_PER_TICK_MAX {
+        for gone in 0..limits::EXPIRED_PER_TICK_MAX {
             if !self.is_due(now) {
                 return;
             }
-            let (revision, _) = self.by_revision.first().expect("something is due");
-            let key = self.by_revision.remove(revision).expect("the first one");
+            if gone % prefetch::TOGETHER == 0 {
+                self.prefetch_oldest();
+            }
+            let (_, key) = self.by_revision.pop_first().expect("something is due");
             self.usage.take(key.client, key.id.bytes());
             // Used again since its time was over, it belongs to the newer event.
             if self
                 .all
-                .get(key.hash, &key.id)
+                .get(key.id.hash, &key.id)
                 .is_some_and(|known| Arc::ptr_eq(known, &key))
             {
-                self.all.remove(key.hash, &key.id);
+                self.all.remove(key.id.hash, &key.id);
             }
+        }
+    }
+
+    /// Prepares for the keys of `offers`; see [`crate::prefetch`].
+    pub(crate) fn prefetch(&self, offers: &[Offer<'_>]) {
+        let hash = |offer: &Offer<'_>| Some(key_hash(offer.key?, offer.channel));
+        self.prefetch_places(&offers.iter().filter_map(hash).collect::<Vec<_>>());
+    }
+
+    fn prefetch_oldest(&self) {
+        let oldest = self.by_revision.after(0).take(prefetch::TOGETHER);
+        let oldest: Vec<_> = oldest.map(|(_, key)| key).collect();
+        let hashes: Vec<_> = oldest.iter().map(|key| key.id.hash).collect();
+        for key in oldest {
+            black_box((Arc::strong_count(key), key.id.text.bytes().next()));
+        }
+        self.prefetch_places(&hashes);
+    }
+
+    fn prefetch_places(&self, hashes: &[u64]) {
+        self.all.fetch(hashes.iter().copied());
+        for hash in hashes {
+            black_box(self.all.any_of(*hash));
         }
     }
 }

@@ -74,7 +74,7 @@ impl<'a> Offer<'a> {
         ChannelName::of_checked(self.channel)
     }
 
-    pub(crate) fn owned_key(&self) -> Option<IdempotencyKey> {
+    fn owned_key(&self) -> Option<IdempotencyKey> {
         self.key.map(|(scope, key)| IdempotencyKey {
             scope: scope.to_owned(),
             key: key.to_owned(),

@@ -15,11 +15,12 @@ pub(crate) const TOGETHER: usize = 64;
 const TOGETHER_MIN: usize = 4;
 
 impl Shard {
-    /// Prepares for `offers`: their channels, and the events that will probably go for them.
+    /// Prepares for `offers`: their keys and channels, and the events that will probably go for them.
     pub(crate) fn prefetch(&self, offers: &[Offer<'_>]) {
         if offers.len() < TOGETHER_MIN {
             return;
         }
+        self.keys.prefetch(offers);
         let channels = self.prefetch_channels(offers.iter().map(|offer| offer.channel));
         for channel in &channels {
             black_box(channel.window.newest().map(Arc::as_ptr));

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use crate::{
     Change, ChannelName, ClientAddress, Event, Floor, Lookup, Offset, Published, Refusal, Reply,
-    Shard, event::Place, keys::KeyId, offer::Offer, state::News, trim::surplus,
+    Shard, dedupe::Said, event::Place, keys::KeyId, offer::Offer, state::News, trim::surplus,
 };
 
 impl Shard {
@@ -14,7 +14,14 @@ impl Shard {
         client: ClientAddress,
         offers: &[Offer<'_>],
         news: &mut News,
-    ) -> Reply {
+    ) -> Said {
+        if let [offer] = offers {
+            let result = self.publish_one(client, offer, news);
+            return result.map_or_else(
+                |refusal| Reply::Published(vec![Err(refusal)]).into(),
+                Said::One,
+            );
+        }
         let mut failed = BTreeSet::new();
         let results = offers.iter().map(|offer| {
             if failed.contains(offer.channel) {
@@ -26,7 +33,7 @@ impl Shard {
             }
             result
         });
-        Reply::Published(results.collect())
+        Reply::Published(results.collect()).into()
     }
 
     fn publish_one(
@@ -35,10 +42,12 @@ impl Shard {
         offer: &Offer<'_>,
         news: &mut News,
     ) -> Result<Published, Refusal> {
-        let Some(key) = offer.owned_key() else {
+        let Some(key) = offer.key else {
             return Ok(self.append(offer, news));
         };
-        let id = KeyId::new(key, offer.name());
+        let known = self.windows.window_of(offer.channel);
+        let channel = known.map_or_else(|| offer.name(), |(name, _)| name.clone());
+        let id = KeyId::new(key, channel);
         if let Some(published) = self.keys.find(&id, offer, self.now())? {
             return Ok(published);
         }

@@ -8,8 +8,15 @@ use std::sync::Arc;
 use crate::{
     Change, Changes, ChannelInfo, ChannelName, ChannelPage, ChannelPattern, ClientAddress, Command,
     Event, Publication, Publishes, Reply, Revision, Settings, Shares, Stamp, Time, Window, Windows,
-    cow::Ordered, dedupe::Producers, forget::Graves, keys::Keys, level, offer::Offer, prefetch,
-    sessions::Sessions, trim::Expiry,
+    cow::Ordered,
+    dedupe::{Producers, Said},
+    forget::Graves,
+    keys::Keys,
+    level,
+    offer::Offer,
+    prefetch,
+    sessions::Sessions,
+    trim::Expiry,
 };
 
 /// The state of one shard. Cloning freezes a view: everything large is shared until it is written.
@@ -80,9 +87,9 @@ impl Shard {
                 publications,
             } => self.publish_owned(client, stamp, &publications, &mut news),
             Command::Delete { stamp, channel } => {
-                self.once(ClientAddress::UNKNOWN, stamp, |shard| {
-                    shard.delete(&channel, &mut news)
-                })
+                let delete = |shard: &mut Self| shard.delete(&channel, &mut news).into();
+                self.once(ClientAddress::UNKNOWN, stamp, delete)
+                    .into_reply()
             }
             Command::Configure { settings } => {
                 self.expiry = Expiry::new(&settings);
@@ -116,9 +123,9 @@ impl Shard {
             }
             _ if self.level < level::SESSIONS => Reply::Done,
             Command::Sessions { stamp, changes } => {
-                self.once(ClientAddress::UNKNOWN, stamp, |shard| {
-                    shard.change_sessions(changes)
-                })
+                let change = |shard: &mut Self| shard.change_sessions(changes).into();
+                self.once(ClientAddress::UNKNOWN, stamp, change)
+                    .into_reply()
             }
             Command::Cut { secret, places } => self.cut(secret, places),
         };
@@ -134,11 +141,27 @@ impl Shard {
         now: Time,
         publishes: &Publishes<'_>,
     ) -> (Vec<Reply>, Changes) {
+        let mut replies = Vec::with_capacity(publishes.heads.len());
+        let changes = self.publish_all(now, publishes, |said| replies.push(said.into_reply()));
+        (replies, changes)
+    }
+
+    /// The same where nobody waits for the replies. They are remembered for repeats all the same.
+    pub fn apply_publishes_unanswered(&mut self, now: Time, publishes: &Publishes<'_>) -> Changes {
+        self.publish_all(now, publishes, drop)
+    }
+
+    fn publish_all(
+        &mut self,
+        now: Time,
+        publishes: &Publishes<'_>,
+        mut answer: impl FnMut(Said),
+    ) -> Changes {
         self.pass(now);
         let mut offers = &publishes.offers[..];
         let mut unprepared = offers;
         let mut news = News(Vec::with_capacity(offers.len()));
-        let replies = publishes.heads.iter().map(|head| {
+        for head in &publishes.heads {
             let own = offers
                 .split_off(..head.count)
                 .expect("as many as were read");
@@ -148,12 +171,11 @@ impl Shard {
                 unprepared = rest;
             }
             let client = head.client.unwrap_or(ClientAddress::UNKNOWN);
-            self.publish_once(client, head.stamp, own, &mut news)
-        });
-        let replies = replies.collect();
+            answer(self.publish_once(client, head.stamp, own, &mut news));
+        }
         // Repetitions are no news, and whoever keeps these counts them by their number.
         news.0.shrink_to(2 * news.0.len());
-        (replies, self.changes(news))
+        self.changes(news)
     }
 
     fn pass(&mut self, now: Time) {
@@ -184,7 +206,7 @@ impl Shard {
         news: &mut News,
     ) -> Reply {
         let offers: Vec<_> = publications.iter().map(Offer::of).collect();
-        self.publish_once(client, stamp, &offers, news)
+        self.publish_once(client, stamp, &offers, news).into_reply()
     }
 
     /// Below [`level::SHARES`] everybody shares one memory.
@@ -194,7 +216,7 @@ impl Shard {
         stamp: Stamp,
         offers: &[Offer<'_>],
         news: &mut News,
-    ) -> Reply {
+    ) -> Said {
         let client = if self.level < level::SHARES {
             ClientAddress::UNKNOWN
         } else {

@@ -3,7 +3,8 @@
 use allocation_counter::measure;
 use bytes::Bytes;
 use halley_shard::{
-    ChannelName, Command, Content, Origin, ProducerId, Publication, Settings, Shard, Stamp, Time,
+    ChannelName, Command, Content, IdempotencyKey, Origin, ProducerId, Publication, Settings,
+    Shard, Stamp, Time,
     codec::{self, Part},
 };
 
@@ -14,6 +15,10 @@ const SHARED_MAX: u64 = EVENTS / 5;
 
 /// The publishes of a stream from number `first` on.
 fn commands(first: u64) -> Vec<Bytes> {
+    commands_with(first, |_| None)
+}
+
+fn commands_with(first: u64, key: fn(u64) -> Option<IdempotencyKey>) -> Vec<Bytes> {
     let publish = |sequence| Command::Publish {
         stamp: Stamp {
             producer: ProducerId([1; 16]),
@@ -29,7 +34,7 @@ fn commands(first: u64) -> Vec<Bytes> {
                 data: vec![b'x'; 256].into(),
                 ..Content::default()
             },
-            key: None,
+            key: key(sequence),
         }],
     };
     let commands = (first..first + EVENTS).map(publish);
@@ -73,6 +78,41 @@ fn applying_allocates_the_event_its_bytes_and_the_reply() {
     let (mut shard, entry) = (shard_after_one_entry(), entry(EVENTS + 1));
     let made = measure(|| apply(&mut shard, &entry)).count_total;
     assert!(made <= 3 * EVENTS + SHARED_MAX, "{made} for {EVENTS}");
+}
+
+/// How often a follower allocates to apply `commands`.
+fn at_a_follower(shard: &mut Shard, commands: &[Bytes]) -> u64 {
+    let entry = codec::encode_entry(Time::new(1), commands);
+    let made = measure(|| {
+        let (time, parts) = codec::read_entry(&entry).expect("an entry");
+        let [Part::Publishes(publishes)] = &parts[..] else {
+            panic!("other commands than publishes: {parts:?}");
+        };
+        let changes = shard.apply_publishes_unanswered(time, publishes);
+        assert!(changes.list.len() >= commands.len());
+    });
+    made.count_total
+}
+
+#[test]
+fn a_follower_allocates_no_reply() {
+    let made = at_a_follower(&mut shard_after_one_entry(), &commands(EVENTS + 1));
+    assert!(made <= 2 * EVENTS + SHARED_MAX, "{made} for {EVENTS}");
+}
+
+#[test]
+fn a_key_allocates_its_record_and_its_text() {
+    let key = |number: u64| {
+        let (scope, key) = ("orders".into(), number.to_string());
+        Some(IdempotencyKey { scope, key })
+    };
+    let mut shard = Shard::new(Settings::default());
+    // The table of keys grows in ever larger steps.
+    let mut made = 0;
+    for entry in 0..300 {
+        made = at_a_follower(&mut shard, &commands_with(entry * EVENTS + 1, key));
+    }
+    assert!(made <= 4 * EVENTS + 3 * SHARED_MAX, "{made} for {EVENTS}");
 }
 
 #[test]

@@ -107,7 +107,9 @@ fn from_bytes(shard: &mut Shard, entry: &Bytes) -> Told {
         match part {
             codec::Part::Other(command) => told.apply(shard, time, command),
             codec::Part::Publishes(publishes) => {
-                let (replies, changes) = shard.apply_publishes(time, &publishes);
+                // The leader gives the replies, and what comes next is applied to a follower's state.
+                let (replies, changes) = shard.clone().apply_publishes(time, &publishes);
+                assert_eq!(shard.apply_publishes_unanswered(time, &publishes), changes);
                 assert_eq!(changes.through, shard.windows().head());
                 assert!(changes.list.capacity() <= 2 * changes.list.len());
                 told.0.extend(replies);

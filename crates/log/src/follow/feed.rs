@@ -103,6 +103,21 @@ impl Feed {
         replies
     }
 
+    /// The same where nobody waits for the replies.
+    pub fn apply_entry_unanswered(&mut self, now: Time, parts: Vec<Part<'_>>) {
+        for part in parts {
+            match part {
+                Part::Other(command) => drop(self.apply(now, command)),
+                Part::Publishes(publishes) => {
+                    let changes = self.shard.apply_publishes_unanswered(now, &publishes);
+                    if !changes.list.is_empty() {
+                        self.push(changes);
+                    }
+                }
+            }
+        }
+    }
+
     /// Puts another state in place, as after a snapshot: every follower is behind then.
     pub fn replace(&mut self, shard: Shard) {
         self.restart();

@@ -29,6 +29,10 @@ pub(crate) use builder::SnapshotRoom;
 pub(crate) trait Machine: Send + Sync + 'static {
     /// Applies one entry's payload.
     fn apply(&self, payload: Bytes) -> Answer;
+    /// The same where nobody waits for the answer, as at a follower.
+    fn apply_unanswered(&self, payload: Bytes) {
+        self.apply(payload);
+    }
     /// Whether anybody waits for what is applied.
     fn is_read(&self) -> bool;
     /// A view of the state that later entries do not change; cheap.
@@ -146,6 +150,10 @@ impl RaftStateMachine<Types> for GroupState {
         while let Some((entry, responder)) = entries.try_next().await? {
             let answer = match entry.payload {
                 EntryPayload::Blank => Answer::None,
+                EntryPayload::Normal(payload) if responder.is_none() => {
+                    self.machine.apply_unanswered(payload.0);
+                    Answer::None
+                }
                 EntryPayload::Normal(payload) => self.machine.apply(payload.0),
                 EntryPayload::Membership(membership) => {
                     self.membership = StoredMembership::new(Some(entry.log_id), membership);

@@ -205,8 +205,8 @@ fn take_tombstones(input: &mut Bytes, shard: &mut Shard) -> Result<(), DecodeErr
 fn take_keys(input: &mut Bytes, shard: &mut Shard, whole: bool) -> Result<(), DecodeError> {
     let mut last = 0;
     for _ in 0..take_count(input, "keys")? {
-        let key = IdempotencyKey::take(input)?;
-        let id = KeyId::new(key, ChannelName::take(input)?);
+        let IdempotencyKey { scope, key } = IdempotencyKey::take(input)?;
+        let id = KeyId::new((&scope, &key), ChannelName::take(input)?);
         let (low, high) = (
             take_fixed(input, "fingerprint")?,
             take_fixed(input, "fingerprint")?,
@@ -261,7 +261,8 @@ fn take_producer(input: &mut Bytes, whole: bool) -> Result<Producer, DecodeError
             rising(sequence, step, "sequence")?
         };
         let submission = Codec::take(input)?;
-        let answer = Answer::new(&Reply::take(input)?, submission);
+        let said = Reply::take(input)?.into();
+        let answer = Answer { said, submission };
         producer.results += answer.results();
         producer.answers.insert(sequence, answer);
     }

@@ -17,7 +17,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::{
     Codec, Form,
     event::put_event_content,
-    primitive::put_number,
+    primitive::{put_bytes, put_number},
     reply::put_published,
     sessions::{put_session, put_sessions},
 };
@@ -261,9 +261,10 @@ impl Record<'_> {
                 fingerprint,
                 published,
                 client,
-                ..
             }) => {
-                id.key.put(out);
+                let (scope, key) = id.scope_and_key();
+                put_bytes(scope.as_bytes(), out);
+                put_bytes(key.as_bytes(), out);
                 id.channel.put(out);
                 out.put_u128_le(*fingerprint);
                 published.put(out);
