@@ -22,6 +22,7 @@ mod pace;
 mod reach;
 mod retiring;
 mod routing;
+mod settings;
 mod space;
 mod spreading;
 mod time;
@@ -104,6 +105,8 @@ pub(crate) struct Node {
     free: AtomicU64,
     /// It looks at what is due less often.
     calm: AtomicBool,
+    /// It asks whether the settings that it knows are the cluster's.
+    confirming: AtomicBool,
     /// It gives its leaderships away and takes none.
     handing_over: AtomicBool,
     retiring: retiring::Retiring,
@@ -211,6 +214,7 @@ impl Node {
             scarce: Mutex::default(),
             free: AtomicU64::new(0),
             calm: AtomicBool::new(false),
+            confirming: AtomicBool::new(false),
             handing_over: AtomicBool::new(false),
             retiring: retiring::Retiring::default(),
             closing: AtomicBool::new(false),

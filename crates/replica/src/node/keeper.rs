@@ -49,6 +49,7 @@ impl Node {
                 for shard in self.shards().iter().filter(|shard| shard.group.leads()) {
                     self.keep_shard(shard);
                 }
+                self.keep_settings();
                 if is_out {
                     self.let_readers_go();
                 }
@@ -94,7 +95,7 @@ impl Node {
         }
     }
 
-    /// Lets time pass in a shard that this node leads, and brings it what the cluster has decided.
+    /// Lets time pass in a shard that this node leads, and brings it the cluster's feature level.
     fn keep_shard(&self, shard: &Shard) {
         if let Some(command) = self.due_in(shard) {
             // Nobody waits for it; it is looked at again.

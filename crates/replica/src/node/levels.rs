@@ -10,9 +10,10 @@ use halley_shard::{Command, Shares, Time, codec, level};
 
 use super::{Node, held};
 use crate::{
+    group::Group,
     identity::{Identity, NodeId},
     limits,
-    meta::{Meta, MetaCommand, MetaReply},
+    meta::{ChangeKind, Meta, MetaCommand, MetaReply},
     question::{Ask, Say},
     shard::Shard,
 };
@@ -26,6 +27,7 @@ impl Node {
 
     /// Raises the level to what this program knows, if the programs of all members know it: each is asked, since an earlier one
     /// may have been put back a moment ago. A learner that does not answer counts for nothing: its disk may be gone for good.
+    /// A replaced node counts for as long as it votes in a group.
     ///
     /// # Errors
     /// [`AdminError::Refused`] names those that do not.
@@ -37,8 +39,10 @@ impl Node {
             return Ok(state.level());
         }
         let members = state.nodes().iter();
-        let others = members
-            .filter(|(node, record)| record.standing != Standing::Retired && **node != self.me());
+        let members = members.filter(|(node, record)| {
+            record.standing != Standing::Retired || self.still_votes(**node)
+        });
+        let others = members.filter(|(node, _)| **node != self.me());
         let asked = others.map(async |(node, record)| match self.level_of(*node).await {
             Some(known) if known >= level::KNOWN => None,
             Some(known) => Some(format!("{} ({node}) knows {known}", record.name)),
@@ -61,6 +65,11 @@ impl Node {
         self.decided(decided).map(|()| level::KNOWN)
     }
 
+    fn still_votes(&self, retired: NodeId) -> bool {
+        let votes = |group: &Arc<Group>| group.known_voters().contains(&retired);
+        !self.is_let_go(retired) && self.groups().iter().any(votes)
+    }
+
     /// Which level the program of `node` knows; `None` when it does not answer.
     async fn level_of(&self, node: NodeId) -> Option<u32> {
         let address = self.asker.address(node)?;
@@ -80,7 +89,9 @@ impl Node {
         let formed = state.cluster().is_some();
         let mut below = state.below(level::KNOWN);
         let known = below.all(|(_, record)| record.standing == Standing::Learner);
-        let waits = formed && state.level() < level::KNOWN && known;
+        let change = state.change();
+        let replaces = change.is_some_and(|it| matches!(it.kind, ChangeKind::Replace { .. }));
+        let waits = formed && state.level() < level::KNOWN && known && !replaces;
         waits.then(|| {
             format!(
                 "every member's program knows feature level {}: `halley cluster finalize` switches it on, after which \
@@ -165,25 +176,15 @@ impl Node {
         )))
     }
 
-    /// What a shard that this node leads lacks of the cluster's state, or what time has made due in it.
+    /// The feature level that a shard led by this node lacks, or what time has made due in it.
     pub(super) fn due_in(&self, shard: &Shard) -> Option<Command> {
         let (running, alone) = self.running(shard);
-        let meta = self.meta()?;
-        let (level, settings, shares) = meta.machine.with(|state| {
-            let settings = state.settings().clone();
-            (state.level(), settings, *state.shares())
-        });
+        let level = self.meta()?.machine.with(Meta::level);
         shard.source.with(|feed| {
             let state = feed.shard();
             if state.level() < level {
                 // A cluster that is further than this program has refused it; it decides nothing here.
                 return (level <= level::KNOWN).then_some(Command::Raise { level });
-            }
-            if *state.settings() != settings {
-                return Some(Command::Configure { settings });
-            }
-            if level >= level::SHARES && *state.shares() != shares {
-                return Some(Command::Share { shares });
             }
             // What only the leader knows would be gone with it, and ages begin anew.
             let passed = Duration::from_millis(running.get().saturating_sub(state.time().get()));

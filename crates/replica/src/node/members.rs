@@ -5,6 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
     time::Duration,
 };
 
@@ -68,7 +69,13 @@ impl Node {
     pub(super) async fn keep_members(&self, waits: &mut Waits) {
         let Some(meta) = self.meta() else { return };
         let mut before = std::mem::take(waits);
-        for group in self.groups().iter().filter(|group| group.leads()) {
+        let groups = self.groups();
+        // An only voter gives up no group before its successor has all: until then it can go on without that one.
+        let is_alone = |group: &Arc<Group>| *group.known_voters() == [self.me()];
+        let is_copied =
+            |group: &Arc<Group>| before.get(&group.id()).is_some_and(|it| it.is_over(group));
+        let keeps_all = groups.iter().all(is_alone) && !groups.iter().all(is_copied);
+        for group in groups.iter().filter(|group| group.leads()) {
             let standing = group.standing();
             let moved = match meta.machine.with(|table| next_step(table, &standing)) {
                 None => continue,
@@ -79,7 +86,7 @@ impl Node {
                     let wait = before.remove(&group.id());
                     let wait = wait.filter(|wait| wait.incoming == incoming);
                     let wait = wait.unwrap_or_else(|| Wait::begin(group, incoming));
-                    if !wait.is_over(group) {
+                    if keeps_all || !wait.is_over(group) {
                         waits.insert(group.id(), wait);
                         continue;
                     }

@@ -96,10 +96,11 @@ impl Node {
     }
 
     /// Nothing new comes to an old copy of a disk, nor of a shard that has another node in the place of this one: readers go on elsewhere.
+    /// Nor may they be given anything once this node, out of the cluster's own group, cannot tell which tokens are revoked.
     pub(super) fn let_readers_go(&self) {
         let left = |shard: &&Arc<Shard>| {
             let group = &shard.group;
-            !group.leads() && group.silence_of_leaders() > group.patience()
+            !group.leads() && (group.silence_of_leaders() > group.patience() || !self.is_current())
         };
         for shard in self.shards().iter().filter(left) {
             shard.source.close();

@@ -20,5 +20,6 @@ mod silent;
 mod slow_replicas;
 mod snapshots;
 mod spare;
+mod stale_tables;
 mod telling;
 mod unfit;

@@ -11,11 +11,11 @@ use crate::cluster::{self, Cluster, Seeded};
 
 /// Longer than anything takes that nodes do by themselves here.
 const PATIENCE: Duration = Duration::from_secs(180);
-const NEVER: Duration = Duration::from_secs(3_600);
+pub(crate) const NEVER: Duration = Duration::from_secs(3_600);
 /// Bytes of an event that a slow line holds up.
-const LARGE: usize = 1_100;
+pub(crate) const LARGE: usize = 1_100;
 
-async fn until(what: &str, is_so: impl AsyncFn() -> bool) {
+pub(crate) async fn until(what: &str, is_so: impl AsyncFn() -> bool) {
     let ends = Instant::now() + PATIENCE;
     while !is_so().await {
         assert!(Instant::now() < ends, "not in time: {what}");
@@ -28,7 +28,7 @@ fn is_changing(status: &ClusterStatus) -> bool {
 }
 
 impl Cluster {
-    async fn status(&self, at: usize) -> ClusterStatus {
+    pub(crate) async fn status(&self, at: usize) -> ClusterStatus {
         let replica = self.places[at].replica.as_ref().expect("it runs");
         let status = replica.admin().status(Duration::from_secs(10)).await;
         status.expect("it has a cluster")
@@ -64,7 +64,7 @@ impl Cluster {
     }
 
     /// Waits until a node that was replaced has ended.
-    async fn wait_for_end(&mut self, node: usize) {
+    pub(crate) async fn wait_for_end(&mut self, node: usize) {
         let ended = || self.places[node].ended.lock().expect("a list").clone();
         until("the replaced node ends", async || !ended().is_empty()).await;
         for why in ended() {
@@ -75,7 +75,7 @@ impl Cluster {
     }
 
     /// Who leads `meta`, who else leads the shard, and the third one.
-    async fn spread_leaders(&self) -> [usize; 3] {
+    pub(crate) async fn spread_leaders(&self) -> [usize; 3] {
         let leaders = async || {
             let groups = self.status(0).await.groups;
             let place = |group: usize| {
@@ -90,13 +90,13 @@ impl Cluster {
         [meta, shard, 3 - meta - shard]
     }
 
-    async fn wait_until_leads(&self, node: usize) {
+    pub(crate) async fn wait_until_leads(&self, node: usize) {
         let name = Some(&self.places[node].name);
         let leads = async || self.status(node).await.groups[1].leader.as_ref() == name;
         until("it leads the shard", leads).await;
     }
 
-    fn cut_between(&self, one: usize, other: usize) {
+    pub(crate) fn cut_between(&self, one: usize, other: usize) {
         self.net.cut(&self.address(one), &self.address(other));
         self.net.cut(&self.address(other), &self.address(one));
     }
