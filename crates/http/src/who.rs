@@ -102,8 +102,9 @@ fn in_cookie(front: &Front, parts: &Parts, name: &str) -> Option<String> {
 /// What a cookie says, whoever had it sent.
 pub(crate) fn cookie(parts: &Parts, name: &str) -> Option<String> {
     let fields = parts.headers.get_all(COOKIE).iter();
-    let mut fields = fields.filter_map(|field| field.to_str().ok());
-    fields.find_map(|field| one_of(field, name))
+    // Other cookies beside it may have any bytes.
+    let mut fields = fields.map(|field| String::from_utf8_lossy(field.as_bytes()));
+    fields.find_map(|field| one_of(&field, name))
 }
 
 /// What one of these `cookies` says.

@@ -235,6 +235,16 @@ async fn a_cookie_counts_for_own_pages_only() {
     let own = format!("{cookie}sec-fetch-site: same-origin\r\n");
     let script = node.get("/v1/jsonp/a?wait=0", &own).await;
     assert!(script.text().contains("unauthenticated"), "{script:?}");
+    // Browsers send other cookies of the domain as they were set: here in UTF-8, and in Latin-1.
+    for other in [&b"Z\xc3\xbcrich"[..], b"Z\xfcrich"] {
+        let before = b"GET /v1/poll/a?wait=0 HTTP/1.1\r\nhost: a\r\ncookie: city=";
+        let behind = format!("; session={good}\r\nsec-fetch-site: same-origin\r\n\r\n");
+        let mut client = node.connect().await;
+        client
+            .send(&[before, other, behind.as_bytes()].concat())
+            .await;
+        assert_eq!(client.answer().await.status, 200, "{other:?}");
+    }
     // One that was taken back is none.
     let cleared = "cookie: session=\r\nsec-fetch-site: same-origin\r\n";
     assert_eq!(node.get("/v1/poll/news?wait=0", cleared).await.status, 200);
