@@ -314,6 +314,7 @@ impl Access {
         let Some(inner) = &self.0 else {
             return Ok(None);
         };
+        self.is_good(caller)?;
         let grants = inner.grants(caller);
         let unsettled = wanted
             .iter()

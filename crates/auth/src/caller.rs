@@ -25,6 +25,15 @@ impl Caller {
         self.token.is_some()
     }
 
+    /// The same request, had it shown none.
+    #[must_use]
+    pub fn without_token(self) -> Self {
+        Self {
+            token: None,
+            ..self
+        }
+    }
+
     pub(crate) fn token(&self) -> Option<&Token> {
         self.token.as_deref()
     }

@@ -120,6 +120,9 @@ impl<S: Duplex> Socket<S> {
         if exchange.is_outdated(&said) {
             return Err(Closing::Outdated);
         }
+        if exchange.is_unchecked() {
+            return Err(Closing::Later);
+        }
         let connect = self.turns.take(said, text.len());
         self.connects
             .extend(connect.map(|one| exchange.connect(one)));

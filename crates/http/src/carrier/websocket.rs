@@ -283,17 +283,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
         let alarm = clock.sleep(every.saturating_sub(quiet));
         let deaf = self.deaf_for();
         let listens = self.front.env().clock.sleep(deaf);
+        let (over, news) = self.readings.waits();
         tokio::select! {
             biased;
             () = &mut self.turn => Woke::End("drain"),
             () = &mut self.old => Woke::End(RECYCLE),
-            result = self.publishing.next() => Woke::Published(result),
+            // Before whatever the client can keep ready for ever.
+            (id, ended) = over, if !self.opening.is_judging() => Woke::Over(id, ended),
+            result = self.publishing.next(&self.who) => Woke::Published(result),
             (id, done) = self.opening.next() => Woke::Done(id, done),
             message = self.stream.next(), if deaf.is_zero() => Woke::Message(message),
-            news = self.readings.news(), if !self.opening.is_judging() => match news {
-                None => Woke::Look,
-                Some((id, ended)) => Woke::Over(id, ended),
-            },
+            () = news, if !self.opening.is_judging() => Woke::Look,
             () = listens, if !deaf.is_zero() => Woke::Look,
             () = &mut self.again => {
                 self.again = Box::pin(std::future::pending());

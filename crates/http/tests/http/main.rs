@@ -25,6 +25,7 @@ mod refusals;
 mod regular_sockets;
 mod regulars;
 mod session_tokens;
+mod socket_tokens;
 mod tls;
 mod together;
 mod transports;

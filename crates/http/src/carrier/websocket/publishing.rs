@@ -62,17 +62,21 @@ impl Publishing {
         self.waiting.push((id, who, form), arrival)
     }
 
-    /// The next result, as a message; never while there is nothing to publish. Cancel-safe.
-    pub(super) async fn next(&mut self) -> Vec<u8> {
+    /// The next result, as a message; never while there is nothing to publish. One whose token has ended while it waited goes by the
+    /// socket's `latest`. Cancel-safe.
+    pub(super) async fn next(&mut self, latest: &Who) -> Vec<u8> {
         loop {
             if let Some(publishing) = &mut self.under_way {
                 let result = publishing.await;
                 self.under_way = None;
                 return result;
             }
-            let Some(((id, who, form), arrival)) = self.waiting.pop() else {
+            let Some(((id, mut who, form), arrival)) = self.waiting.pop() else {
                 return std::future::pending().await;
             };
+            if !self.front.access().is_still_good(&who.caller) {
+                who = latest.clone();
+            }
             let front = Arc::clone(&self.front);
             self.under_way = Some(Box::pin(async move {
                 let rng = front.env().rng.as_ref();

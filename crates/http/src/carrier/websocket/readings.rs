@@ -226,26 +226,35 @@ impl Readings {
         progress.collect()
     }
 
-    /// Waits until `take` may have something, or until one is not allowed any more: which, and why. Cancel-safe.
-    pub(super) async fn news(&mut self) -> Option<(Id, Ended)> {
-        let (mut rights, mut waiting) = (Vec::new(), Vec::new());
-        for (id, reading) in &mut self.open {
-            rights.push((*id, &mut reading.right));
-            waiting.push(Box::pin(reading.subscription.ready()));
-        }
-        poll_fn(|cx| {
+    /// Two waits: until one is not allowed any more (which, and why), and until `take` may have something. Both are cancel-safe.
+    pub(super) fn waits(
+        &mut self,
+    ) -> (impl Future<Output = (Id, Ended)>, impl Future<Output = ()>) {
+        let open = self.open.iter_mut();
+        let parts = open.map(|(id, one)| ((*id, &mut one.right), &mut one.subscription));
+        let (mut rights, subscriptions): (Vec<_>, Vec<_>) = parts.unzip();
+        let over = poll_fn(move |cx| {
             for (id, right) in &mut rights {
                 if let Poll::Ready(ended) = right.poll_over(cx) {
-                    return Poll::Ready(Some((*id, ended)));
+                    return Poll::Ready((*id, ended));
                 }
             }
-            let mut ready = waiting.iter_mut().map(|one| one.poll_unpin(cx).is_ready());
-            match ready.any(|ready| ready) {
-                true => Poll::Ready(None),
-                false => Poll::Pending,
+            Poll::Pending
+        });
+        let news = async move {
+            let mut waiting = Vec::with_capacity(subscriptions.len());
+            for subscription in subscriptions {
+                waiting.push(Box::pin(subscription.ready()));
             }
-        })
-        .await
+            poll_fn(
+                |cx| match waiting.iter_mut().any(|one| one.poll_unpin(cx).is_ready()) {
+                    true => Poll::Ready(()),
+                    false => Poll::Pending,
+                },
+            )
+            .await;
+        };
+        (over, news)
     }
 }
 

@@ -82,7 +82,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
                 if self.publishing.is_idle() {
                     return;
                 }
-                let result = Some(messages::text(self.publishing.next().await));
+                let result = Some(messages::text(self.publishing.next(&self.who).await));
                 let patience = (&*front, SOCKET_LAST_WRITE_TIME);
                 let told = messages::send(&mut self.stream, result, patience);
                 hears = hears && told.await.is_ok();

@@ -51,11 +51,21 @@ impl Credentials {
         self.0.as_ref().ok()
     }
 
+    /// Whether the request's token came when none could be checked.
+    pub(super) fn is_unchecked(&self) -> bool {
+        matches!(&self.0, Err(unproven) if unproven.rejection.code == Code::Overloaded)
+    }
+
     /// Who sends `message`, before its own token is looked at.
-    pub(super) fn of(&self, message: &Message) -> Result<Who, Rejection> {
-        self.0.clone().or_else(|unproven| {
+    pub(super) fn of(&self, front: &Front, message: &Message) -> Result<Who, Rejection> {
+        let mut who = self.0.clone().or_else(|unproven| {
             let otherwise = unproven.otherwise.filter(|_| message.token.is_some());
             otherwise.ok_or(unproven.rejection)
-        })
+        })?;
+        // A socket may outlast its token.
+        if message.token.is_some() && !front.access().is_still_good(&who.caller) {
+            who.caller = who.caller.without_token();
+        }
+        Ok(who)
     }
 }

@@ -159,6 +159,11 @@ impl Exchange {
         messages.iter().any(asks) && self.credentials.proven().is_some_and(is_over)
     }
 
+    /// Whether its token came when none could be checked: a socket would refuse every message for as long as it lasts.
+    pub(crate) fn is_unchecked(&self) -> bool {
+        self.credentials.is_unchecked()
+    }
+
     /// The answers to messages that came together, as one list.
     ///
     /// # Errors
@@ -264,7 +269,7 @@ impl Exchange {
 
     /// Who sent a message, and in which session.
     async fn name_of(&self, message: &Message) -> Result<(Who, Name), Wrong> {
-        let who = self.credentials.of(message)?;
+        let who = self.credentials.of(&self.front, message)?;
         if message.channel.is_empty() {
             return Err(Refusal::Channel.into());
         }
@@ -283,7 +288,7 @@ impl Exchange {
     }
 
     async fn shake_hands(&self, message: &Message, habits: Habits) -> Result<Told, Wrong> {
-        let mut who = self.credentials.of(message)?;
+        let mut who = self.credentials.of(&self.front, message)?;
         message.check_types(self.types())?;
         let access = self.front.access();
         if let Some(token) = &message.token {
@@ -329,7 +334,7 @@ impl Exchange {
 
     /// Who asks by the token that a message shows, or else its request.
     fn shown(&self, message: &Message) -> Result<Caller, Wrong> {
-        let Who { caller, .. } = self.credentials.of(message)?;
+        let Who { caller, .. } = self.credentials.of(&self.front, message)?;
         match &message.token {
             Some(token) => Ok(self.front.access().renewed(&caller, token)?),
             None => Ok(caller),
