@@ -1,7 +1,8 @@
 //! The time of entries: stamped by a shard's leader, carried by the entry, never going back.
 //!
 //! While a node leads, its stamps advance with its monotonic clock; its wall clock may only push them forward, and
-//! by more than [`JUMP_MAX`] only when a majority of voters, asked, have a clock within [`NEAR`] of it. Invariant: no
+//! by more than [`JUMP_MAX`] only when a majority of voters, asked, have a clock within [`NEAR`] of it. A term's first
+//! stamp is not far behind a majority's clocks either: its events would grow old at once. Invariant: no
 //! stamp is below an earlier one of the shard, whoever led.
 
 use std::time::Duration;
@@ -58,6 +59,8 @@ pub(crate) struct Stamper {
     /// The shard's time at `since`.
     time_ms: u64,
     since: Duration,
+    /// The others' clocks were looked at in this term.
+    has_asked: bool,
 }
 
 impl Stamper {
@@ -67,6 +70,7 @@ impl Stamper {
         Self {
             time_ms: floor.get(),
             since: monotonic,
+            has_asked: false,
         }
     }
 
@@ -91,6 +95,7 @@ impl Stamper {
         let agree = agreeing(others) + 1;
         let majority = voters / 2 + 1;
         if agree >= majority {
+            self.has_asked = true;
             return Resolution::Taken(self.take(wall_ms, monotonic));
         }
         let ahead = wall_ms.saturating_sub(self.expected(monotonic));
@@ -99,6 +104,29 @@ impl Stamper {
              (itself included) it agrees to {} s: set the clocks right",
             NEAR.as_secs()
         ))
+    }
+
+    /// Whether its stamps may be used without [`Stamper::catch_up`].
+    pub(crate) const fn has_asked(&self) -> bool {
+        self.has_asked
+    }
+
+    /// The time of a term's first entry: what the clocks of a majority of `voters` have reached, if that is more than [`JUMP_MAX`]
+    /// ahead of this node's `wall_ms`, read at `monotonic`.
+    pub(crate) fn catch_up(
+        &mut self,
+        wall_ms: u64,
+        monotonic: Duration,
+        others: &[Reading],
+        voters: usize,
+    ) -> Time {
+        self.has_asked = true;
+        let ahead = |one: &Reading| one.theirs_ms.saturating_sub(one.ours_ms);
+        let mut ahead: Vec<_> = others.iter().map(ahead).collect();
+        ahead.sort_unstable();
+        let of_majority = ahead.into_iter().nth_back(voters / 2);
+        let step = of_majority.filter(|ms| Duration::from_millis(*ms) > JUMP_MAX);
+        self.take(wall_ms.saturating_add(step.unwrap_or(0)), monotonic)
     }
 
     /// The shard's time by the monotonic clock alone.
@@ -112,10 +140,7 @@ impl Stamper {
     fn take(&mut self, wall_ms: u64, monotonic: Duration) -> Time {
         let expected = self.expected(monotonic);
         if wall_ms > expected {
-            *self = Self {
-                time_ms: wall_ms,
-                since: monotonic,
-            };
+            (self.time_ms, self.since) = (wall_ms, monotonic);
         }
         Time::new(wall_ms.max(expected))
     }
@@ -224,6 +249,26 @@ mod tests {
             first.stamp(NOON, secs(9)),
             Stamp::AskMajority { .. }
         ));
+    }
+
+    #[test]
+    fn only_a_majority_pulls_a_late_clock_forward() {
+        for (others, voters, step) in [
+            (&[][..], 1, 0),
+            (&[60_000], 3, 0),
+            (&[60_000, -60_000], 3, 0),
+            (&[60_000, 10_000], 3, 0),
+            (&[60_000, 10_001], 3, 10_001),
+            (&[60_000, 60_000, 0, 0], 5, 0),
+            (&[60_000, 90_000, 0, 70_000], 5, 60_000),
+        ] {
+            let readings: Vec<_> = others.iter().copied().map(clock).collect();
+            let mut stamper = leading();
+            let first = stamper.catch_up(NOON, secs(50), &readings, voters);
+            assert_eq!(first.get(), NOON + step, "{others:?}");
+            let next = stamper.stamp(NOON + 1_000, secs(51));
+            assert_eq!(next, Stamp::Use(Time::new(NOON + step + 1_000)));
+        }
     }
 
     proptest! {

@@ -99,6 +99,8 @@ const _: () = assert!(UNWRITTEN_BYTES_MAX > PROPOSALS_BYTES_MAX);
 pub(crate) const ASK_MAX: Duration = Duration::from_secs(2);
 /// How long to wait before asking again where nobody answered.
 pub(crate) const ASK_AGAIN: Duration = Duration::from_millis(100);
+/// The longest try to have settings confirmed, and the pause after a refusal.
+pub(crate) const CONFIRM_MAX: Duration = Duration::from_secs(16);
 /// How often nodes whose address is not known for certain are looked for; without a majority, each [`KEEP_EVERY`].
 pub(crate) const FIND_EVERY: Duration = Duration::from_secs(1);
 /// How long an address is not asked again at which this node itself has answered.

@@ -388,7 +388,7 @@ impl Node {
         if !shard.group.leads() {
             return elsewhere(shard.group.leader());
         }
-        if self.reach.is_alone(group) {
+        if self.reach.is_alone(group) || self.awaits_settings(shard) {
             return elsewhere(None);
         }
         let pushed = shard.packer.push(packet);

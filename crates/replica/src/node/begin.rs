@@ -498,6 +498,17 @@ impl Node {
         command: &MetaCommand,
         deadline: Duration,
     ) -> Option<MetaReply> {
+        self.propose_meta_within(command, deadline, limits::ASK_MAX)
+            .await
+    }
+
+    /// The same, where one node may take `patience` to answer.
+    pub(super) async fn propose_meta_within(
+        &self,
+        command: &MetaCommand,
+        deadline: Duration,
+        patience: Duration,
+    ) -> Option<MetaReply> {
         let ends = self.env.clock.monotonic() + deadline;
         let mut hints = Hints::default();
         let mut turn = 0;
@@ -508,7 +519,8 @@ impl Node {
             }
             let known = self.meta().and_then(|meta| {
                 // One that led when it was replaced hears of no other leader, and takes itself for it for ever.
-                let leads_nobody = self.is_replaced() || self.reach.is_alone(META);
+                let is_out = self.is_replaced() && *meta.group.known_voters() != [self.me()];
+                let leads_nobody = is_out || self.reach.is_alone(META);
                 // Nor does an old copy hear of one, or a replaced node whose last leader is gone.
                 let is_stale = self.is_old() || self.reach.sight(META).leaderless_since.is_some();
                 let leader = meta.group.leader().filter(|_| !is_stale);
@@ -518,11 +530,12 @@ impl Node {
             let said = match leader {
                 Some(leader) if leader == self.me() => {
                     // Nothing is decided where the others have another leader by now.
-                    self.soon(self.propose_meta_here(command.encode())).await
+                    self.within(patience, self.propose_meta_here(command.encode()))
+                        .await
                 }
                 Some(leader) => {
                     let ask = Ask::Meta(command.encode());
-                    let patience = left.min(limits::ASK_MAX);
+                    let patience = left.min(patience);
                     self.asker.ask(leader, META.0, ask, patience).await.ok()
                 }
                 None => None,

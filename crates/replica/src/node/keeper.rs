@@ -61,6 +61,13 @@ impl Node {
                 }
             } else {
                 self.catch_up_with_age();
+                if self
+                    .shards()
+                    .iter()
+                    .any(|shard| self.awaits_settings(shard))
+                {
+                    self.keep_settings();
+                }
             }
             if now >= spread + limits::SPREAD_EVERY {
                 spread = now;
@@ -187,10 +194,19 @@ impl Node {
 
     /// What `step` comes to, unless it takes long: it is tried again, and the disk is looked at meanwhile.
     pub(super) async fn soon<T>(&self, step: impl Future<Output = T>) -> Option<T> {
+        self.within(limits::ASK_MAX, step).await
+    }
+
+    /// What `step` comes to, unless it takes longer than `time`.
+    pub(super) async fn within<T>(
+        &self,
+        time: Duration,
+        step: impl Future<Output = T>,
+    ) -> Option<T> {
         tokio::select! {
             biased;
             result = step => Some(result),
-            () = self.env.clock.sleep(limits::ASK_MAX) => None,
+            () = self.env.clock.sleep(time) => None,
         }
     }
 

@@ -31,7 +31,9 @@ impl Node {
         let little = self.config.keeping.snapshot_bytes / limits::CALM_PART_OF_SNAPSHOT;
         let little = little * u64::from(self.steps_of_a_look()) / u64::from(limits::CALM_STEPS);
         let is_served = |shard: &Arc<Shard>| {
-            shard.gate().is_open() && !shard.source.with(|feed| feed.shard().lags())
+            shard.gate().is_open()
+                && !self.awaits_settings(shard)
+                && !shard.source.with(|feed| feed.shard().lags())
         };
         let is_calm = self.has_no_peers()
             && groups.iter().all(|group| group.leads())

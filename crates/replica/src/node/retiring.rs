@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 
 use super::{Node, begin::META, held};
 use crate::{
+    group::Group,
     identity::{Identity, NodeId},
     limits,
     meta::{Change, ChangeKind, MetaRefusal, MetaReply},
@@ -98,10 +99,11 @@ impl Node {
     /// Nothing new comes to an old copy of a disk, nor of a shard that has another node in the place of this one: readers go on elsewhere.
     /// Nor may they be given anything once this node, out of the cluster's own group, cannot tell which tokens are revoked.
     pub(super) fn let_readers_go(&self) {
-        let left = |shard: &&Arc<Shard>| {
-            let group = &shard.group;
-            !group.leads() && (group.silence_of_leaders() > group.patience() || !self.is_current())
-        };
+        let is_out =
+            |group: &Group| !group.leads() && group.silence_of_leaders() > group.patience();
+        let cannot_tell = !self.is_current() && self.meta().is_some_and(|meta| is_out(&meta.group));
+        let left =
+            |shard: &&Arc<Shard>| is_out(&shard.group) || (cannot_tell && !shard.group.leads());
         for shard in self.shards().iter().filter(left) {
             shard.source.close();
             self.retiring.has_left.store(true, Ordering::Release);

@@ -290,6 +290,8 @@ impl Node {
         if to != self.me() {
             let sent = self.submitter.send(to, shard.group.id().0, packet);
             sent.map(|outcome| (None, outcome))
+        } else if self.awaits_settings(shard) {
+            Err(packer::Outcome::Unanswered(Unanswered::Elsewhere(None)))
         } else if shard.group.leads() {
             let pushed = shard.packer.push(packet).map_err(packer::Outcome::Failed);
             pushed.map(|(number, outcome)| (Some(number), outcome))

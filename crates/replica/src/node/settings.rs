@@ -1,18 +1,21 @@
 //! The shards that a node leads follow the cluster's settings and shares.
 //!
 //! Invariant: a shard is given only what the cluster's own group has confirmed since this node began to lead that shard. This node's
-//! copy of the cluster's state may be older than the shard's settings, and a lower limit deletes events for good.
+//! copy of the cluster's state may be older than the shard's settings, and a lower limit deletes events for good. For the same reason a new
+//! shard takes nothing from clients before it has the cluster's settings.
 
 use std::sync::{Arc, atomic::Ordering};
 
-use halley_shard::{Command, Settings, Shares, level};
+use halley_shard::{Command, Revision, Settings, Shares, level};
 
 use super::Node;
 use crate::{
     limits,
-    meta::{MetaCommand, MetaReply},
+    meta::{Meta, MetaCommand, MetaReply},
     shard::Shard,
 };
+
+const UNCONFIRMED: &str = "the shards that this node leads keep their settings: the leader of meta has not confirmed those that this node knows";
 
 /// What this node's copy of the cluster's state has, where a shard has something else.
 #[derive(Clone, PartialEq)]
@@ -36,6 +39,13 @@ impl Differing {
         }
     }
 
+    fn is_in(&self, state: &Meta) -> bool {
+        match self {
+            Self::Settings(settings) => state.settings() == settings,
+            Self::Shares(shares) => state.shares() == shares,
+        }
+    }
+
     fn command(self) -> Command {
         match self {
             Self::Settings(settings) => Command::Configure { settings },
@@ -48,11 +58,20 @@ impl Node {
     /// Begins to bring in one thing that differs, unless another is under way. Whatever fails is found again by the next call.
     pub(super) fn keep_settings(self: &Arc<Self>) {
         let mut shards = self.shards().iter();
-        if let Some(differing) = shards.find_map(|shard| self.differing(shard))
-            && !self.confirming.swap(true, Ordering::AcqRel)
-        {
+        let Some(differing) = shards.find_map(|shard| self.differing(shard)) else {
+            return self.notice("settings", "");
+        };
+        if !self.confirming.swap(true, Ordering::AcqRel) {
             self.spawn("settings", Arc::clone(self).bring_in(differing));
         }
+    }
+
+    /// Whether this node leads `shard`, which has never had an event and would keep its first ones by other settings than the cluster's.
+    pub(super) fn awaits_settings(&self, shard: &Shard) -> bool {
+        let is_new = shard.source.with(|feed| {
+            feed.head() == Revision::ZERO && *feed.shard().settings() == Settings::default()
+        });
+        is_new && matches!(self.differing(shard), Some(Differing::Settings(_)))
     }
 
     async fn bring_in(self: Arc<Self>, differing: Differing) {
@@ -61,9 +80,13 @@ impl Node {
             lacks.then(|| shard.group.told().term)
         };
         let terms: Vec<_> = self.shards().iter().map(term_of).collect();
-        let confirmation = differing.clone().confirmation();
-        let reply = self.propose_meta(&confirmation, limits::ASK_MAX).await;
-        if matches!(reply, Some(MetaReply::Done)) {
+        let meta = self.meta().expect("shards follow it");
+        let is_confirmed = tokio::select! {
+            biased;
+            () = meta.machine.when(|state| (!differing.is_in(state)).then_some(())) => false,
+            is_confirmed = self.confirm(differing.clone().confirmation()) => is_confirmed,
+        };
+        if is_confirmed {
             for (shard, term) in self.shards().iter().zip(terms) {
                 if term.is_some() && term == term_of(shard) {
                     shard.packer.push_own(&differing.clone().command());
@@ -71,6 +94,27 @@ impl Node {
             }
         }
         self.confirming.store(false, Ordering::Release);
+    }
+
+    /// Each try may take twice as long as the one before, since disks may be slow.
+    async fn confirm(&self, confirmation: MetaCommand) -> bool {
+        let mut patience = limits::ASK_MAX;
+        while patience <= limits::CONFIRM_MAX {
+            let reply = self
+                .propose_meta_within(&confirmation, patience, patience)
+                .await;
+            if matches!(reply, Some(MetaReply::Done)) {
+                return true;
+            }
+            self.notice("settings", UNCONFIRMED);
+            if reply.is_some() {
+                // Every try is an entry, and this one's answer will hardly change.
+                self.env.clock.sleep(limits::CONFIRM_MAX).await;
+                break;
+            }
+            patience *= 2;
+        }
+        false
     }
 
     /// The first thing that differs in `shard`, if this node leads it.
@@ -82,13 +126,14 @@ impl Node {
         });
         shard.source.with(|feed| {
             let state = feed.shard();
-            if state.level() < level {
+            if level > level::KNOWN {
+                // The cluster has refused this program; it decides nothing here.
                 return None;
             }
             if *state.settings() != settings {
                 return Some(Differing::Settings(settings));
             }
-            (level >= level::SHARES && *state.shares() != shares)
+            (level.min(state.level()) >= level::SHARES && *state.shares() != shares)
                 .then_some(Differing::Shares(shares))
         })
     }

@@ -121,11 +121,19 @@ impl Node {
         self.has_room_for_entry(shard).await?;
         let (wall, monotonic) = self.clocks_now(shard);
         let floor = shard.source.with(|feed| feed.shard().time());
-        let stamp = self.with_stamper(shard, |stamper| stamper.stamp(wall, monotonic));
-        if let Stamp::Use(time) = stamp {
+        let (stamp, has_asked) = self.with_stamper(shard, |stamper| {
+            (stamper.stamp(wall, monotonic), stamper.has_asked())
+        });
+        if let (Stamp::Use(time), true) = (stamp, has_asked) {
             return Ok(time.max(floor));
         }
         let voters = shard.group.standing().voters;
+        if let Stamp::Use(_) = stamp {
+            let readings = self.within(limits::ASK_MIN, self.read_clocks(&voters));
+            let readings = readings.await.unwrap_or_default();
+            let first = |it: &mut Stamper| it.catch_up(wall, monotonic, &readings, voters.len());
+            return Ok(self.with_stamper(shard, first).max(floor));
+        }
         let readings = self.read_clocks(&voters).await;
         let (wall, monotonic) = self.clocks_now(shard);
         let resolution = self.with_stamper(shard, |stamper| {

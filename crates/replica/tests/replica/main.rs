@@ -16,6 +16,7 @@ mod pace;
 mod packets;
 mod reads;
 mod replacing;
+mod retention;
 mod silent;
 mod slow_replicas;
 mod snapshots;

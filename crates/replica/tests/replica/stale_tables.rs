@@ -38,10 +38,25 @@ impl Cluster {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_missed_a_setting_does_not_undo_it() {
+    lead_after_missing_a_setting(Cluster::cut_between).await;
+}
+
+/// It reaches the leader of `meta`, which cannot send it entries.
+#[tokio::test(start_paused = true)]
+async fn a_leader_whose_settings_are_refused_does_not_bring_them_in() {
+    lead_after_missing_a_setting(|cluster, from, to| {
+        cluster
+            .net
+            .refuse(&cluster.address(from), &cluster.address(to));
+    })
+    .await;
+}
+
+async fn lead_after_missing_a_setting(cut: fn(&Cluster, usize, usize)) {
     let mut cluster = Cluster::three(4).await;
     let [of_meta, of_shard, behind] = cluster.spread_leaders().await;
     cluster.set(of_meta, "retention.events_max", "2").await;
-    cluster.cut_between(of_meta, behind);
+    cut(&cluster, of_meta, behind);
     cluster.set(of_meta, "retention.events_max", "100").await;
     for _ in 0..8 {
         cluster.publish(of_shard, 10).await;
@@ -51,9 +66,11 @@ async fn a_leader_that_missed_a_setting_does_not_undo_it() {
     cluster.publish(of_shard, LARGE).await;
     cluster.replica(of_shard).hand_over(WITHIN).await;
     cluster.wait_until_leads(behind).await;
-    sleep(Duration::from_secs(3)).await;
+    sleep(Duration::from_secs(4)).await;
     cluster.publish(behind, 10).await;
     assert_eq!(events(&cluster, behind, WITHIN).await, 10);
+    let notices = cluster.status(behind).await.notices.concat();
+    assert!(notices.contains("keep their settings"), "{notices}");
 
     cluster.net.heal();
     cluster.stop(of_shard).await;
@@ -61,6 +78,8 @@ async fn a_leader_that_missed_a_setting_does_not_undo_it() {
     cluster.set(behind, "retention.events_max", "5").await;
     cluster.publish(behind, 10).await;
     assert_eq!(events(&cluster, behind, WITHIN).await, 5);
+    let notices = cluster.status(behind).await.notices.concat();
+    assert!(!notices.contains("keep their settings"), "{notices}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -124,7 +143,10 @@ async fn an_only_replica_keeps_every_group_until_its_successor_has_all() {
     cluster.stop(0).await;
     cluster.net.heal();
     cluster.start(0).await;
+    cluster.log(0).keep_current();
     sleep(Duration::from_secs(10)).await;
+    assert!(cluster.replica(0).checks()[0].ok, "it serves readers");
+    cluster.set(0, "retention.events_max", "100").await;
     assert_eq!(cluster.publish(0, 10).await, 2);
 
     cluster.places[lost].disk = halley_env::MemoryDisk::new();
