@@ -35,7 +35,7 @@ use super::{
 };
 use crate::{
     front::Front,
-    limits::{SOCKET_BUFFER_BYTES, SOCKET_FULL_TIME},
+    limits::{SOCKET_BUFFER_BYTES, SOCKET_FULL_TIME, SOCKET_WAITING_MAX},
     meters::{self, Held},
     reject::Reject,
     who,
@@ -223,6 +223,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
                 }
                 last = Some(id);
             }
+            self.tell_overdue().await?;
             if self.is_like_others() && self.has_heard_all().await? {
                 return Err(End::Level);
             }
@@ -256,6 +257,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
             && !self.front.drain().begun()
             && self.readings.is_idle()
             && has_company(&self.front, &self.readings.only().1.subscription)
+            && !self
+                .readings
+                .only_mut()
+                .1
+                .right
+                .is_due(self.front.env().clock.monotonic())
     }
 
     /// Whether all that its client said was heard, to the last byte, and all that it was told was written.
@@ -377,6 +384,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
 
     /// Ends a subscription that is not allowed any more; all of them, and the socket, where its token counts no more.
     async fn over(&mut self, id: Id, ended: Ended) -> Result<(), End> {
+        if ended == Ended::Expired && Box::pin(self.has_next_token()).await? {
+            return Ok(());
+        }
         let reason = ended.as_str();
         let is_of_token = matches!(ended, Ended::Expired | Ended::Revoked);
         let told = match is_of_token {
@@ -390,6 +400,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
             true => Err(End::Close(TOKEN_OVER, reason)),
             false => Ok(()),
         }
+    }
+
+    /// Whether a good token is among what came unheard, as while the client read slowly. It then judges every subscription anew.
+    async fn has_next_token(&mut self) -> Result<bool, End> {
+        for _ in 0..SOCKET_WAITING_MAX {
+            if self.opening.is_waited_for() || self.publishing.is_full() {
+                break;
+            }
+            match tokio::task::unconstrained(self.stream.next()).now_or_never() {
+                Some(message) => self.hear(message).await?,
+                None => break,
+            }
+        }
+        Ok(self.opening.is_judging())
     }
 
     /// Goes by another token from now on, if it is good.

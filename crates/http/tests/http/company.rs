@@ -183,3 +183,30 @@ async fn whoever_answers_no_ping_is_let_go_and_nobody_else() {
         gone = silent.closed() => assert!(gone),
     }
 }
+
+#[tokio::test]
+async fn who_sends_pongs_without_a_pause_holds_up_nobody() {
+    let node = together(Duration::from_secs(15)).await;
+    let mut sockets = open(&node, 2).await;
+    all_are_together(&node).await;
+    let [loud, other] = &mut sockets[..] else {
+        panic!("there are two")
+    };
+    let pongs = async {
+        // Of eight bytes each, so that no read ends within one.
+        let many = b"\x8a\x82\0\0\0\0hi".repeat(64);
+        for _ in 0..200_000 {
+            loud.0.get_mut().write_all(&many).await.expect("it is open");
+        }
+    };
+    let events = async {
+        for number in 0..5 {
+            node.publish("/a", &number.to_string()).await;
+            assert_eq!(numbers(&other.told_of("events").await), [number]);
+        }
+    };
+    tokio::select! {
+        () = pongs => panic!("events have waited for the pongs"),
+        () = events => {}
+    }
+}

@@ -2,25 +2,26 @@
 
 use std::sync::Arc;
 
-use futures_util::SinkExt as _;
-use halley_auth::{Access, AuthConfig, KeySet, Keyring, Slot};
+use halley_auth::{Access, AuthConfig, KeySet, Keyring, Slot, Template, Templates};
 use halley_env::Env;
 use halley_http::HttpConfig;
+use halley_shard::Settings;
 use serde_json::json;
 use tokio::sync::watch;
-use tokio_tungstenite::tungstenite::Message;
 
 use crate::{
     access::{SECRET, token},
-    harness::{Leaping, Node, Socket},
+    harness::{HANDSHAKE, Leaping, Node, Socket, Stream},
 };
 
-/// Settings with the key of [`token`], the place of that key, and the clock by which tokens end.
+/// Settings with the key of [`token`], the place of that key, and the clock by which tokens end. Anybody may publish to `/*`.
 fn guarded() -> (HttpConfig, Slot, Arc<Leaping>) {
     let (keys, clock) = (Keyring::default(), Arc::new(Leaping::new()));
     let slot = keys.add(KeySet::parse(SECRET).expect("a secret"));
+    let open = Template::parse("/*").expect("a pattern");
     let auth = AuthConfig {
         keys,
+        anonymous: Templates([Vec::new(), vec![open], Vec::new()]),
         ..AuthConfig::default()
     };
     let env = Env {
@@ -34,6 +35,99 @@ fn guarded() -> (HttpConfig, Slot, Arc<Leaping>) {
     (config, slot, clock)
 }
 
+/// Revokes every [`token`].
+fn withdraw(key: &Slot) {
+    key.renew(KeySet::parse(&SECRET.replace("AAEC", "BAEC")).expect("another secret"));
+}
+
+/// A socket with two subscriptions, whose node waits to write events of the first.
+async fn stalled(config: HttpConfig, clock: Arc<Leaping>) -> (Node, Socket) {
+    let env = Env {
+        clock,
+        ..Env::system()
+    };
+    let node = Node::on(env, config, 1, Settings::default()).await;
+    let (mut client, shown) = (
+        node.connect_narrowly().await,
+        token("anna", 100, &["subscribe /*"]),
+    );
+    let request = format!("GET /v1/ws/a?token={shown} HTTP/1.1\r\nhost: a\r\n{HANDSHAKE}\r\n");
+    client.send(request.as_bytes()).await;
+    assert_eq!(client.head().await.status, 101);
+    let mut socket = Socket::from(client).await;
+    socket
+        .ask(json!({"id": 1, "subscribe": {"channels": ["/b"]}}))
+        .await;
+    socket.told_of("ok").await;
+    let data = format!("\"{}\"", "x".repeat(60_000));
+    // More than a connection holds.
+    for _ in 0..100 {
+        node.publish("/a", &data).await;
+    }
+    (node, socket)
+}
+
+#[tokio::test]
+async fn a_slow_reader_is_given_nothing_that_is_newer_than_its_revocation() {
+    let (config, key, clock) = guarded();
+    let (node, mut socket) = stalled(config, clock).await;
+    withdraw(&key);
+    node.publish("/b", "1").await;
+    let mut told = socket.told().await;
+    while told["subscription"] != 1 || (told["end"].is_null() && told["events"].is_null()) {
+        told = socket.told().await;
+    }
+    assert_eq!(told["end"]["reason"], "token_revoked", "{told}");
+}
+
+#[tokio::test]
+async fn a_token_that_a_slow_reader_sent_in_time_counts() {
+    let (config, _key, clock) = guarded();
+    let (node, mut socket) = stalled(config, Arc::clone(&clock)).await;
+    socket
+        .ask(json!({"id": 2, "token": token("anna", 6_000, &["subscribe /*"])}))
+        .await;
+    clock.leap_in_calendar(100);
+    assert_eq!(socket.told_of("id").await, json!({"id": 2, "ok": {}}));
+    node.publish("/b", "1").await;
+    while socket.told_of("events").await["subscription"] != 1 {}
+}
+
+#[tokio::test]
+async fn readers_that_are_served_together_are_given_nothing_newer_than_their_revocation() {
+    let (config, key, _) = guarded();
+    let node = Node::configured(HttpConfig {
+        streams_together_from: 1,
+        ..config
+    })
+    .await;
+    let shown = token("anna", 600, &["subscribe /*"]);
+    let (mut sockets, mut streams) = (Vec::new(), Vec::new());
+    for _ in 0..3 {
+        let mut socket = Socket::open(&node, &format!("/v1/ws/a?token={shown}")).await;
+        socket.told_of("cursor").await;
+        sockets.push(socket);
+        let mut stream = Stream::open(&node, &format!("/v1/sse/a?token={shown}"), "").await;
+        while stream.block().await.expect("it opens").id.is_empty() {}
+        streams.push(stream);
+    }
+    while node.subscriptions().await != 2 {
+        tokio::task::yield_now().await;
+    }
+    withdraw(&key);
+    node.publish("/a", "\"secret\"").await;
+    for (mut socket, mut stream) in sockets.into_iter().zip(streams) {
+        while let Some(block) = stream.block().await {
+            assert!(!block.data.contains("secret"), "{}", block.data);
+        }
+        let mut told = socket.told().await;
+        while told["end"].is_null() {
+            assert!(told["events"].is_null(), "{told}");
+            told = socket.told().await;
+        }
+    }
+}
+
 #[tokio::test]
 async fn a_socket_that_keeps_sending_is_cut_off_with_its_token() {
     const PINGS: u64 = 1_500;
@@ -42,20 +136,14 @@ async fn a_socket_that_keeps_sending_is_cut_off_with_its_token() {
     let shown = token("anna", 600, &["subscribe /a"]);
     let mut socket = Socket::open(&node, &format!("/v1/ws/a?token={shown}")).await;
     socket.told_of("cursor").await;
-    for id in 1..=PINGS {
-        let ping = Message::text(json!({"id": id, "ping": {}}).to_string());
-        socket.0.feed(ping).await.expect("it is open");
-    }
-    socket.0.flush().await.expect("it is open");
-    // The node shares this thread: it has the pings to read before it learns of the key.
-    tokio::task::yield_now().await;
-    key.renew(KeySet::parse(&SECRET.replace("AAEC", "BAEC")).expect("another secret"));
+    socket.pile_up_pings(PINGS).await;
+    withdraw(&key);
     loop {
         let told = socket.told().await;
         if told["end"]["reason"] == "token_revoked" {
             break;
         }
-        assert!(told["ok"].is_object() && told["id"] != PINGS, "{told}");
+        assert_ne!(told["id"], PINGS);
     }
     assert_eq!(socket.closed().await, (4401, "token_revoked".to_owned()));
 }
@@ -64,15 +152,15 @@ async fn a_socket_that_keeps_sending_is_cut_off_with_its_token() {
 async fn publishes_that_wait_go_on_with_the_next_token() {
     let ((config, _key, clock), (leads, is_led)) = (guarded(), watch::channel(false));
     let node = Node::led_with(config, is_led);
-    let first = token("anna", 300, &["publish /a", "publish /b"]);
+    let first = token("anna", 300, &["publish /own/a", "publish /own/b"]);
     let mut socket = Socket::open(&node, &format!("/v1/ws?token={first}")).await;
-    for (id, channel) in [(1, "/a"), (2, "/a"), (3, "/b")] {
+    for (id, channel) in [(1, "/own/a"), (2, "/own/a"), (3, "/own/b")] {
         socket
             .ask(json!({"id": id, "publish": {"channel": channel, "data": id}}))
             .await;
     }
     socket
-        .ask(json!({"id": 4, "token": token("anna", 6_000, &["publish /a"])}))
+        .ask(json!({"id": 4, "token": token("anna", 6_000, &["publish /own/a"])}))
         .await;
     assert_eq!(socket.told().await, json!({"id": 4, "ok": {}}));
     clock.leap_in_calendar(600);
@@ -134,7 +222,8 @@ async fn a_bayeux_socket_whose_token_is_over_does_not_refuse_the_next_user() {
     let mut socket = Socket::open(&node, &path).await;
     socket.ask(handshake("ben")).await;
     assert_eq!(socket.told().await[0]["successful"], false);
-    clock.leap_in_calendar(600);
+    // Within the seconds by which a token may be late for a single request.
+    clock.leap_in_calendar(300);
     for subject in ["anna", "ben"] {
         socket.ask(handshake(subject)).await;
         let told = socket.told().await;

@@ -6,6 +6,7 @@ use std::{sync::Arc, time::Duration};
 use futures_util::{SinkExt, StreamExt};
 use halley_env::Env;
 use halley_http::HttpConfig;
+use halley_shard::Settings;
 use serde_json::json;
 use tokio_tungstenite::tungstenite::Message;
 
@@ -496,4 +497,21 @@ async fn what_was_published_before_the_close_is_stored_and_the_close_is_answered
         offsets = answer.offsets();
     }
     assert_eq!(offsets, (1..=20).collect::<Vec<u64>>());
+}
+
+#[tokio::test]
+async fn a_client_that_keeps_asking_still_hears_of_its_quiet_subscription() {
+    const PINGS: u64 = 1_500;
+    let clock = Arc::new(Leaping::new());
+    let env = Env {
+        clock: clock.clone(),
+        ..Env::system()
+    };
+    let node = Node::on(env, HttpConfig::default(), 1, Settings::default()).await;
+    let mut socket = Socket::open(&node, "/v1/ws/quiet").await;
+    socket.pile_up_pings(PINGS).await;
+    clock.leap(Duration::from_secs(20));
+    while let Some(id) = socket.told().await["id"].as_u64() {
+        assert_ne!(id, PINGS);
+    }
 }

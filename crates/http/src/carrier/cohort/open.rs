@@ -149,12 +149,14 @@ impl<K: Kind> Open<K> {
         let clock = &front.env().clock;
         let ends = front.config().connection_age_max.is_some() || !front.access().is_open();
         let (mut pause, mut looked) = (Duration::ZERO, clock.monotonic());
+        let mut changes = front.access().changes();
         loop {
             self.hear(front).await;
             let members = u32::try_from(self.members()).unwrap_or(u32::MAX);
             let look = LOOK_EVERY.max(LOOK_FOR_EACH.saturating_mul(members));
             // Who has gone shows in writing; who is old, or may not be told more, does not.
-            if ends && clock.monotonic() >= looked + look {
+            let known = std::mem::replace(&mut changes, front.access().changes());
+            if known != changes || (ends && clock.monotonic() >= looked + look) {
                 self.look(front).await;
                 looked = clock.monotonic();
             }
@@ -297,7 +299,8 @@ impl<K: Kind> Open<K> {
 
     /// Looks at those that have said something, or gone.
     async fn hear(&self, front: &Arc<Front>) {
-        loop {
+        // Enough for all of them once: some may speak without end.
+        for _ in 0..=self.members() / LOOKED_AT {
             let heard = self.ears.take(LOOKED_AT);
             if heard.is_empty() {
                 return;

@@ -179,7 +179,12 @@ impl Readings {
     /// What there is for the first behind `last` that has something, as messages; one that ends is told so and is gone.
     pub(super) fn take(&mut self, last: Option<Id>) -> Option<(Id, Vec<Vec<u8>>)> {
         let behind = last.map_or(Bound::Unbounded, Bound::Excluded);
+        let now = self.front.env().clock.monotonic();
         for (id, reading) in self.open.range_mut((behind, Bound::Unbounded)) {
+            // A slow client may have taken minutes over the one before.
+            if reading.right.is_due(now) {
+                continue;
+            }
             match reading.subscription.take(STREAM_BUDGET) {
                 Ok(deliveries) if deliveries.is_empty() => {
                     reading.caught_up = true;
@@ -187,7 +192,7 @@ impl Readings {
                 }
                 Ok(deliveries) => {
                     let live = std::mem::take(&mut reading.caught_up);
-                    reading.told = self.front.env().clock.monotonic();
+                    reading.told = now;
                     let told = told(*id, &deliveries);
                     let meters = self.front.meters();
                     meters.ws.note_delivered(told.events, told.bytes);

@@ -2,7 +2,10 @@
 //!
 //! Invariant: a question that was begun is waited for, whatever else happens on the socket.
 
-use std::task::{Context, Poll};
+use std::{
+    task::{Context, Poll},
+    time::Duration,
+};
 
 use futures_util::FutureExt as _;
 use halley_auth::{Ended, Lease};
@@ -34,6 +37,14 @@ impl Right {
     /// Whether nobody is asked about it just now.
     pub(super) fn is_settled(&self) -> bool {
         !matches!(self, Self::Asked(_))
+    }
+
+    /// Whether nothing may be delivered before [`Right::poll_over`] has looked at it.
+    pub(super) fn is_due(&mut self, now: Duration) -> bool {
+        match self {
+            Self::Leased(lease, _) => !lease.lasts(now),
+            Self::Endless | Self::Asked(_) => false,
+        }
     }
 
     /// It, for others to look after; to be called only while it is settled.

@@ -51,6 +51,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
         self.send(Message::Ping(Bytes::new())).await
     }
 
+    /// How far quiet subscriptions are, where the socket is too busy for [`Socket::sign_of_life`] to have its turn.
+    pub(super) async fn tell_overdue(&mut self) -> Result<(), End> {
+        let (now, every) = (
+            self.front.env().clock.monotonic(),
+            self.front.config().keepalive,
+        );
+        let quiet = now.saturating_sub(self.readings.quiet_since().unwrap_or(now));
+        if quiet > every + every / 8 {
+            for message in self.readings.progress() {
+                self.tell(message).await?;
+            }
+        }
+        Ok(())
+    }
+
     pub(super) async fn tell(&mut self, message: Vec<u8>) -> Result<(), End> {
         self.send(messages::text(message)).await
     }

@@ -75,7 +75,10 @@ impl Member {
             let mut said = [0; DISCARDED_BYTES];
             match self.stream.try_read(&mut said) {
                 Ok(0) => return Found::Gone,
-                Ok(count) if frames::are_pongs(&said[..count]) => self.answered = pings,
+                // Who sends pongs by the dozen is heard by himself.
+                Ok(count) if count < said.len() && frames::are_pongs(&said[..count]) => {
+                    self.answered = pings
+                }
                 Ok(count) => {
                     self.said = Bytes::copy_from_slice(&said[..count]);
                     return Found::Leaves;

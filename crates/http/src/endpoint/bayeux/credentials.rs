@@ -63,7 +63,7 @@ impl Credentials {
             otherwise.ok_or(unproven.rejection)
         })?;
         // A socket may outlast its token.
-        if message.token.is_some() && !front.access().is_still_good(&who.caller) {
+        if message.token.is_some() && front.access().may_go_on(&who.caller).is_err() {
             who.caller = who.caller.without_token();
         }
         Ok(who)

@@ -1,7 +1,7 @@
 //! A client's end of a WebSocket, over whatever carries it.
 
 use futures_util::{SinkExt, StreamExt};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_tungstenite::{
     WebSocketStream,
@@ -52,6 +52,16 @@ impl Socket {
     pub(crate) async fn ask(&mut self, message: Value) {
         let text = Message::text(message.to_string());
         self.0.send(text).await.expect("the socket is open");
+    }
+
+    /// Asks so many pings at once, numbered from 1. A node on this thread has begun to read them then, and no more.
+    pub(crate) async fn pile_up_pings(&mut self, count: u64) {
+        for id in 1..=count {
+            let ping = Message::text(json!({"id": id, "ping": {}}).to_string());
+            self.0.feed(ping).await.expect("the socket is open");
+        }
+        self.0.flush().await.expect("the socket is open");
+        self.told_of("ok").await;
     }
 
     /// The next message that is neither ping nor pong.
