@@ -233,7 +233,8 @@ impl Client {
         })
     }
 
-    /// Drops a channel's events; its offsets never restart.
+    /// Drops a channel's events; its offsets never restart. Retried until the deadline; a retry also drops what was published
+    /// meanwhile.
     ///
     /// # Errors
     /// [`ClientError`]
