@@ -2,7 +2,7 @@
 //!
 //! While a node leads, its stamps advance with its monotonic clock; its wall clock may only push them forward, and
 //! by more than [`JUMP_MAX`] only when a majority of voters, asked, have a clock within [`NEAR`] of it. A term's first
-//! stamp is not far behind a majority's clocks either: its events would grow old at once. Invariant: no
+//! stamp is not far behind the clocks of a majority that answers: its events would grow old at once. Invariant: no
 //! stamp is below an earlier one of the shard, whoever led.
 
 use std::time::Duration;

@@ -217,7 +217,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
         loop {
             // One after the other: what nobody reads is not taken for all of them.
             let mut last = None;
-            while let Some((id, messages)) = self.readings.take(last) {
+            while self.may_read()
+                && let Some((id, messages)) = self.readings.take(last)
+            {
                 for message in messages {
                     self.tell(message).await?;
                 }
@@ -244,6 +246,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
             }
             tokio::task::consume_budget().await;
         }
+    }
+
+    /// While the hook is asked again its last answer counts, but not beyond the end of the token.
+    fn may_read(&self) -> bool {
+        self.readings.are_settled() || self.front.access().may_go_on(&self.who.caller).is_ok()
     }
 
     /// Whether it only reads, and only what others read too. Asked once, until something happens.
@@ -290,6 +297,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
         let alarm = clock.sleep(every.saturating_sub(quiet));
         let deaf = self.deaf_for();
         let listens = self.front.env().clock.sleep(deaf);
+        let reads = self.may_read() && !self.opening.is_judging();
         let (over, news) = self.readings.waits();
         tokio::select! {
             biased;
@@ -300,7 +308,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
             result = self.publishing.next(&self.who) => Woke::Published(result),
             (id, done) = self.opening.next() => Woke::Done(id, done),
             message = self.stream.next(), if deaf.is_zero() => Woke::Message(message),
-            () = news, if !self.opening.is_judging() => Woke::Look,
+            () = news, if reads => Woke::Look,
             () = listens, if !deaf.is_zero() => Woke::Look,
             () = &mut self.again => {
                 self.again = Box::pin(std::future::pending());

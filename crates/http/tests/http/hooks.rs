@@ -52,7 +52,7 @@ async fn allowing(seconds: u64) -> (String, Arc<AtomicUsize>) {
 }
 
 /// What the server at `url` says counts.
-fn hooked(url: String) -> AuthConfig {
+pub(crate) fn hooked(url: String) -> AuthConfig {
     let hook = HookConfig {
         url,
         headers: Vec::new(),

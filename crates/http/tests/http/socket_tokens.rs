@@ -7,22 +7,31 @@ use halley_env::Env;
 use halley_http::HttpConfig;
 use halley_shard::Settings;
 use serde_json::json;
-use tokio::sync::watch;
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::{TcpListener, TcpStream},
+    sync::watch,
+};
 
 use crate::{
     access::{SECRET, token},
     harness::{HANDSHAKE, Leaping, Node, Socket, Stream},
+    hooks::hooked,
 };
 
 /// Settings with the key of [`token`], the place of that key, and the clock by which tokens end. Anybody may publish to `/*`.
 fn guarded() -> (HttpConfig, Slot, Arc<Leaping>) {
+    guarded_beside(AuthConfig::default())
+}
+
+fn guarded_beside(rest: AuthConfig) -> (HttpConfig, Slot, Arc<Leaping>) {
     let (keys, clock) = (Keyring::default(), Arc::new(Leaping::new()));
     let slot = keys.add(KeySet::parse(SECRET).expect("a secret"));
     let open = Template::parse("/*").expect("a pattern");
     let auth = AuthConfig {
         keys,
         anonymous: Templates([Vec::new(), vec![open], Vec::new()]),
-        ..AuthConfig::default()
+        ..rest
     };
     let env = Env {
         clock: clock.clone(),
@@ -91,6 +100,57 @@ async fn a_token_that_a_slow_reader_sent_in_time_counts() {
     assert_eq!(socket.told_of("id").await, json!({"id": 2, "ok": {}}));
     node.publish("/b", "1").await;
     while socket.told_of("events").await["subscription"] != 1 {}
+}
+
+#[tokio::test]
+async fn a_slow_reader_is_given_nothing_that_its_next_token_does_not_grant() {
+    let (config, _key, clock) = guarded();
+    let (_node, mut socket) = stalled(config, Arc::clone(&clock)).await;
+    socket
+        .ask(json!({"id": 2, "token": token("anna", 6_000, &["subscribe /b"])}))
+        .await;
+    clock.leap_in_calendar(100);
+    // It has fallen behind retention: whatever is taken for it from now on begins with a gap.
+    let mut told = socket.told().await;
+    while told["end"].is_null() {
+        assert!(told["gap"].is_null(), "{told}");
+        told = socket.told().await;
+    }
+    assert_eq!(told["end"]["reason"], "forbidden");
+}
+
+#[tokio::test]
+async fn a_revocation_counts_while_the_hook_is_asked_again() {
+    let hook = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let url = format!("http://{}/may", hook.local_addr().expect("bound"));
+    let asked = async || {
+        let (mut stream, mut question) = (hook.accept().await.expect("a node").0, Vec::new());
+        while !question.ends_with(b"}}") {
+            assert_ne!(stream.read_buf(&mut question).await.expect("a question"), 0);
+        }
+        stream
+    };
+    let allow = async |mut stream: TcpStream| {
+        let answer = b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{\"allow\":true,\"seconds\":60}";
+        let _too_late = stream.write_all(answer).await;
+    };
+    let (config, key, clock) = guarded_beside(hooked(url));
+    let node = Node::configured(config).await;
+    let path = format!("/v1/ws/a?token={}", token("anna", 600, &[]));
+    let (mut socket, ()) = tokio::join!(Socket::open(&node, &path), async {
+        allow(asked().await).await
+    });
+    socket.pile_up_pings(1).await;
+    clock.leap_in_calendar(61);
+    let again = asked().await;
+    withdraw(&key);
+    node.publish("/a", "1").await;
+    allow(again).await;
+    let mut told = socket.told().await;
+    while told["end"].is_null() {
+        assert!(told["events"].is_null(), "{told}");
+        told = socket.told().await;
+    }
 }
 
 #[tokio::test]

@@ -15,7 +15,7 @@ use crate::{
     shard::Shard,
 };
 
-const UNCONFIRMED: &str = "the shards that this node leads keep their settings: the leader of meta has not confirmed those that this node knows";
+const UNCONFIRMED: &str = "the shards that this node leads keep their settings, and one that has had no event yet takes none: the leader of meta has not confirmed those that this node knows";
 
 /// What this node's copy of the cluster's state has, where a shard has something else.
 #[derive(Clone, PartialEq)]
@@ -84,6 +84,8 @@ impl Node {
         let is_confirmed = tokio::select! {
             biased;
             () = meta.machine.when(|state| (!differing.is_in(state)).then_some(())) => false,
+            // The one before may never answer.
+            _ = meta.group.leader_changed(meta.group.leader()) => false,
             is_confirmed = self.confirm(differing.clone().confirmation()) => is_confirmed,
         };
         if is_confirmed {

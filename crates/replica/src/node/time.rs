@@ -94,7 +94,7 @@ impl Node {
 
     /// Whether a majority of `voters`, this node included, has the time of this node's clock.
     pub(super) async fn clock_is_right(&self, voters: &BTreeSet<NodeId>) -> bool {
-        let readings = self.read_clocks(voters).await;
+        let readings = self.read_clocks(voters, limits::ASK_MAX).await;
         agreeing(&readings) + 1 > voters.len() / 2
     }
 
@@ -129,12 +129,11 @@ impl Node {
         }
         let voters = shard.group.standing().voters;
         if let Stamp::Use(_) = stamp {
-            let readings = self.within(limits::ASK_MIN, self.read_clocks(&voters));
-            let readings = readings.await.unwrap_or_default();
+            let readings = self.read_clocks(&voters, limits::ASK_MIN).await;
             let first = |it: &mut Stamper| it.catch_up(wall, monotonic, &readings, voters.len());
             return Ok(self.with_stamper(shard, first).max(floor));
         }
-        let readings = self.read_clocks(&voters).await;
+        let readings = self.read_clocks(&voters, limits::ASK_MAX).await;
         let (wall, monotonic) = self.clocks_now(shard);
         let resolution = self.with_stamper(shard, |stamper| {
             stamper.resolve(wall, monotonic, &readings, voters.len())
@@ -154,10 +153,10 @@ impl Node {
     }
 
     /// The clocks of other voters, until as many agree with this node's as make a majority with it.
-    async fn read_clocks(&self, voters: &BTreeSet<NodeId>) -> Vec<Reading> {
+    async fn read_clocks(&self, voters: &BTreeSet<NodeId>, patience: Duration) -> Vec<Reading> {
         let others = voters.iter().filter(|voter| **voter != self.me());
         let reading = others.map(async |voter| {
-            let asked = self.asker.ask(*voter, 0, Ask::Clock(()), limits::ASK_MAX);
+            let asked = self.asker.ask(*voter, 0, Ask::Clock(()), patience);
             match asked.await {
                 Ok(Say::Clock(theirs_ms)) => Some(Reading {
                     theirs_ms,

@@ -149,14 +149,16 @@ impl<K: Kind> Open<K> {
         let clock = &front.env().clock;
         let ends = front.config().connection_age_max.is_some() || !front.access().is_open();
         let (mut pause, mut looked) = (Duration::ZERO, clock.monotonic());
-        let mut changes = front.access().changes();
+        let mut changes = 0;
         loop {
             self.hear(front).await;
             let members = u32::try_from(self.members()).unwrap_or(u32::MAX);
             let look = LOOK_EVERY.max(LOOK_FOR_EACH.saturating_mul(members));
             // Who has gone shows in writing; who is old, or may not be told more, does not.
-            let known = std::mem::replace(&mut changes, front.access().changes());
-            if known != changes || (ends && clock.monotonic() >= looked + look) {
+            while changes != front.access().changes()
+                || (ends && clock.monotonic() >= looked + look)
+            {
+                changes = front.access().changes();
                 self.look(front).await;
                 looked = clock.monotonic();
             }

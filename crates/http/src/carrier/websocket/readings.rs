@@ -93,6 +93,11 @@ impl Readings {
         open.next().is_some_and(is_idle) && open.next().is_none()
     }
 
+    /// Whether no right waits for an answer.
+    pub(super) fn are_settled(&self) -> bool {
+        self.open.values().all(|one| one.right.is_settled())
+    }
+
     /// The only one; to be asked only where there is one.
     pub(super) fn only(&self) -> (Id, &Reading) {
         let (id, reading) = self.open.first_key_value().expect("there is one");

@@ -21,6 +21,8 @@ pub(super) enum Right {
     Leased(Box<Lease>, BoxFuture<'static, ()>),
     /// It is looked at.
     Asked(BoxFuture<'static, Result<Box<Lease>, Ended>>),
+    /// It has ended; another token may give a new one.
+    Over,
 }
 
 impl Right {
@@ -34,16 +36,17 @@ impl Right {
         }
     }
 
-    /// Whether nobody is asked about it just now.
+    /// Whether it counts, and nobody is asked about it just now.
     pub(super) fn is_settled(&self) -> bool {
-        !matches!(self, Self::Asked(_))
+        !matches!(self, Self::Asked(_) | Self::Over)
     }
 
-    /// Whether nothing may be delivered before [`Right::poll_over`] has looked at it.
+    /// Whether nothing may be delivered: it is over, or [`Right::poll_over`] has to look at it.
     pub(super) fn is_due(&mut self, now: Duration) -> bool {
         match self {
             Self::Leased(lease, _) => !lease.lasts(now),
             Self::Endless | Self::Asked(_) => false,
+            Self::Over => true,
         }
     }
 
@@ -52,15 +55,18 @@ impl Right {
         match self {
             Self::Endless => None,
             Self::Leased(lease, _) => Some(lease),
-            Self::Asked(_) => unreachable!("it is settled"),
+            Self::Asked(_) | Self::Over => unreachable!("it is settled"),
         }
     }
 
     /// Completes when it has ended, and never again.
     pub(super) fn poll_over(&mut self, cx: &mut Context<'_>) -> Poll<Ended> {
         loop {
-            match std::mem::replace(self, Self::Endless) {
-                Self::Endless => return Poll::Pending,
+            match std::mem::replace(self, Self::Over) {
+                same @ (Self::Endless | Self::Over) => {
+                    *self = same;
+                    return Poll::Pending;
+                }
                 Self::Leased(lease, mut due) => {
                     if due.poll_unpin(cx).is_pending() {
                         *self = Self::Leased(lease, due);
