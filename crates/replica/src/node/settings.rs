@@ -15,7 +15,7 @@ use crate::{
     shard::Shard,
 };
 
-const UNCONFIRMED: &str = "the shards that this node leads keep their settings, and one that has had no event yet takes none: the leader of meta has not confirmed those that this node knows";
+const UNCONFIRMED: &str = "the shards that this node leads keep their settings, and a new one takes no publish: the leader of meta has not confirmed those that this node knows";
 
 /// What this node's copy of the cluster's state has, where a shard has something else.
 #[derive(Clone, PartialEq)]
