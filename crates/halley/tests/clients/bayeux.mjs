@@ -128,7 +128,8 @@ async function faye_(url, transport, channels, onEvent, { numbered } = {}) {
     },
   });
   for (const [index, channel] of channels.entries()) await client.subscribe(channel, index ? () => {} : onEvent);
-  assert.equal(isNumbered(names[0]), Boolean(numbered), `the session of Faye by ${transport} is numbered`);
+  // It shakes hands with its first subscription.
+  if (channels.length) assert.equal(isNumbered(names[0]), Boolean(numbered), `the session of Faye by ${transport} is numbered`);
   return { client, handshakes: () => names.length, close: () => client.disconnect() };
 }
 
