@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use halley_env::Clock;
 use halley_shard::Interest;
 
 use crate::{access::Access, caller::Caller};
@@ -93,14 +94,31 @@ impl Lease {
         self.seen = self.access.changes();
         let left = self.access.left(&self.caller)?;
         let mut due = left.map_or(Duration::MAX, |left| clock.monotonic() + left);
-        let asked = self.asked.iter();
-        // All at once: whoever reads waits for it.
-        let answers = join_all(asked.map(|interest| self.access.asked(&self.caller, interest)));
-        for until in answers.await {
-            due = due.min(until?);
+        if !self.asked.is_empty() {
+            // Most leases never need its room.
+            due = due.min(Box::pin(self.ask_again(due, clock.as_ref())).await?);
         }
         self.due = due;
         Ok(())
+    }
+
+    /// Until when the hook allows it. Its reader may be served meanwhile, but not beyond a revocation or `token_ends`.
+    async fn ask_again(&self, token_ends: Duration, clock: &dyn Clock) -> Result<Duration, Ended> {
+        let (access, asked, mut seen) = (&self.access, self.asked.iter(), self.seen);
+        // All at once: whoever reads waits for it.
+        let mut answers = join_all(asked.map(|interest| access.asked(&self.caller, interest)));
+        let answers = loop {
+            tokio::select! {
+                biased;
+                () = access.changed(seen) => seen = access.changes(),
+                answers = &mut answers => break answers,
+                () = clock.sleep(token_ends.saturating_sub(clock.monotonic())) => return Err(Ended::Expired),
+            }
+            access.left(&self.caller)?;
+        };
+        answers
+            .into_iter()
+            .try_fold(Duration::MAX, |due, until| Ok(due.min(until?)))
     }
 
     /// Completes when it must be looked at again.

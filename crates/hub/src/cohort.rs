@@ -23,6 +23,13 @@ pub struct Cohort<M> {
     frame: Bytes,
     /// So many of the members, the first ones, have not got the frame.
     unserved: usize,
+    ahead: Option<Box<Ahead>>,
+}
+
+/// What [`Cohort::read_ahead`] has read, and the place behind it.
+struct Ahead {
+    taken: Result<Vec<Delivery>, EndReason>,
+    behind: Subscription,
 }
 
 /// One that goes on by itself.
@@ -67,6 +74,7 @@ impl<M: Numbered> Cohort<M> {
             members: vec![(member, presence)],
             frame: Bytes::new(),
             unserved: 0,
+            ahead: None,
         }
     }
 
@@ -90,6 +98,10 @@ impl<M: Numbered> Cohort<M> {
     /// A place, at any time, for who has read `subscription` so far; none where the others are told something else from
     /// now on.
     pub fn place_for(&mut self, subscription: &mut Subscription) -> Option<Place<'_, M>> {
+        // It may have been told a later cursor than those that were read.
+        if self.ahead.is_some() {
+            return None;
+        }
         // Planted: see docs/internals/planted-bugs.md.
         let early = cfg!(halley_bug = "cohort_joined_early");
         let level = early || self.subscription.is_level_with(subscription);
@@ -104,7 +116,19 @@ impl<M: Numbered> Cohort<M> {
         if self.is_writing() {
             return Ok(Vec::new());
         }
-        self.subscription.take(budget)
+        let Some(ahead) = self.ahead.take() else {
+            return self.subscription.take(budget);
+        };
+        self.subscription = ahead.behind;
+        ahead.taken
+    }
+
+    /// Decides now what the next [`Cohort::take`] gives, whatever comes meanwhile. Until then nobody joins, and who leaves
+    /// has been given none of it.
+    pub fn read_ahead(&mut self, budget: Budget) {
+        let (mut behind, _) = self.subscription.fork().uncounted();
+        let taken = behind.take(budget);
+        self.ahead = Some(Box::new(Ahead { taken, behind }));
     }
 
     /// Begins to write `frame` to everybody.

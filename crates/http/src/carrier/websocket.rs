@@ -216,8 +216,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
     async fn live(&mut self) -> Result<std::convert::Infallible, End> {
         loop {
             // One after the other: what nobody reads is not taken for all of them.
-            let mut last = None;
-            while self.may_read()
+            let (mut last, are_settled) = (None, self.readings.are_settled());
+            while (are_settled || self.may_read())
                 && let Some((id, messages)) = self.readings.take(last)
             {
                 for message in messages {

@@ -1,4 +1,4 @@
-//! WebSockets that outlast the token that they were opened with.
+//! Readers, most of them WebSockets, that outlast the token that they were opened with.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ fn guarded() -> (HttpConfig, Slot, Arc<Leaping>) {
 }
 
 fn guarded_beside(rest: AuthConfig) -> (HttpConfig, Slot, Arc<Leaping>) {
-    let (keys, clock) = (Keyring::default(), Arc::new(Leaping::new()));
+    let (keys, clock) = (rest.keys.clone(), Arc::new(Leaping::new()));
     let slot = keys.add(KeySet::parse(SECRET).expect("a secret"));
     let open = Template::parse("/*").expect("a pattern");
     let auth = AuthConfig {
@@ -119,30 +119,58 @@ async fn a_slow_reader_is_given_nothing_that_its_next_token_does_not_grant() {
     assert_eq!(told["end"]["reason"], "forbidden");
 }
 
-#[tokio::test]
-async fn a_revocation_counts_while_the_hook_is_asked_again() {
+/// A hook that the test answers for, and its URL.
+async fn hook() -> (TcpListener, String) {
     let hook = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let url = format!("http://{}/may", hook.local_addr().expect("bound"));
-    let asked = async || {
-        let (mut stream, mut question) = (hook.accept().await.expect("a node").0, Vec::new());
-        while !question.ends_with(b"}}") {
-            assert_ne!(stream.read_buf(&mut question).await.expect("a question"), 0);
+    (hook, url)
+}
+
+async fn asked(hook: &TcpListener) -> TcpStream {
+    let (mut stream, mut question) = (hook.accept().await.expect("a node").0, Vec::new());
+    while !question.ends_with(b"}}") {
+        assert_ne!(stream.read_buf(&mut question).await.expect("a question"), 0);
+    }
+    stream
+}
+
+async fn allow(mut stream: TcpStream) {
+    let answer = b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{\"allow\":true,\"seconds\":60}";
+    let _too_late = stream.write_all(answer).await;
+}
+
+#[tokio::test]
+async fn a_poll_is_given_nothing_newer_than_a_revocation_while_the_hook_is_asked_again() {
+    let (hook, url) = hook().await;
+    let (config, key, clock) = guarded_beside(hooked(url));
+    let node = Node::configured(config).await;
+    let path = format!("/v1/poll/a?token={}", token("anna", 600, &[]));
+    let (answer, ()) = tokio::join!(node.get(&path, ""), async {
+        allow(asked(&hook).await).await;
+        while node.subscriptions().await != 1 {
+            tokio::task::yield_now().await;
         }
-        stream
-    };
-    let allow = async |mut stream: TcpStream| {
-        let answer = b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{\"allow\":true,\"seconds\":60}";
-        let _too_late = stream.write_all(answer).await;
-    };
+        clock.leap_in_calendar(61);
+        let again = asked(&hook).await;
+        withdraw(&key);
+        node.publish("/a", "1").await;
+        allow(again).await;
+    });
+    assert!(answer.json()["events"][0].is_null(), "{answer:?}");
+}
+
+#[tokio::test]
+async fn a_revocation_counts_while_the_hook_is_asked_again() {
+    let (hook, url) = hook().await;
     let (config, key, clock) = guarded_beside(hooked(url));
     let node = Node::configured(config).await;
     let path = format!("/v1/ws/a?token={}", token("anna", 600, &[]));
     let (mut socket, ()) = tokio::join!(Socket::open(&node, &path), async {
-        allow(asked().await).await
+        allow(asked(&hook).await).await
     });
     socket.pile_up_pings(1).await;
     clock.leap_in_calendar(61);
-    let again = asked().await;
+    let again = asked(&hook).await;
     withdraw(&key);
     node.publish("/a", "1").await;
     allow(again).await;
@@ -185,6 +213,55 @@ async fn readers_that_are_served_together_are_given_nothing_newer_than_their_rev
             assert!(told["events"].is_null(), "{told}");
             told = socket.told().await;
         }
+    }
+}
+
+#[tokio::test]
+async fn revocations_without_a_pause_hold_up_no_other_readers() {
+    let (keys, other) = (Keyring::default(), SECRET.replace("AAEC", "CAEC"));
+    let parse = |secret: &str| KeySet::parse(secret).expect("a secret");
+    let changing = keys.add(parse(&other));
+    let (config, key, _) = guarded_beside(AuthConfig {
+        keys,
+        ..AuthConfig::default()
+    });
+    let node = Node::configured(HttpConfig {
+        streams_together_from: 1,
+        ..config
+    })
+    .await;
+    let path = format!("/v1/ws/a?token={}", token("anna", 600, &["subscribe /*"]));
+    let (mut socket, _second) =
+        tokio::join!(Socket::open(&node, &path), Socket::open(&node, &path));
+    while node.subscriptions().await != 1 {
+        tokio::task::yield_now().await;
+    }
+    let revoking = tokio::spawn(async move {
+        for secret in [other.replace("CAEC", "DAEC"), other]
+            .iter()
+            .cycle()
+            .take(100_000)
+        {
+            changing.renew(parse(secret));
+            // Ready again before any task that has yielded.
+            tokio::spawn(async {}).await.expect("it does nothing");
+        }
+    });
+    for number in 0..5 {
+        node.publish("/a", &number.to_string()).await;
+        assert_eq!(socket.told_of("events").await["events"][0]["data"], number);
+    }
+    assert!(
+        !revoking.is_finished(),
+        "events have waited for the revocations"
+    );
+
+    withdraw(&key);
+    node.publish("/a", "5").await;
+    let mut told = socket.told().await;
+    while told["end"].is_null() {
+        assert!(told["events"].is_null(), "{told}");
+        told = socket.told().await;
     }
 }
 

@@ -15,6 +15,8 @@ use super::{ALONE_MS, Alone, KEEPALIVE, Member, Selection, Streams, encode, prog
 
 /// Of a hundred slices of a pass, those before which somebody must leave.
 const LEAVES: u64 = 6;
+/// Of a hundred readings, those that are made some time before they are written.
+const READS_AHEAD: u64 = 10;
 /// Of a hundred readers that are not level with the others, those that begin a cohort of their own.
 const BEGINS: u64 = 10;
 
@@ -78,6 +80,9 @@ impl Streams {
     async fn together(self: Rc<Self>, company: Rc<Company>, selection: Selection) {
         let mut woken = true;
         loop {
+            if woken && self.rng.chance(READS_AHEAD) {
+                self.read_ahead(&company).await;
+            }
             let next = self.next(&company, woken);
             woken = true;
             match next {
@@ -95,6 +100,20 @@ impl Streams {
         }
         if let Some(open) = self.cohorts.borrow_mut().get_mut(&selection) {
             open.retain(|other| !std::ptr::eq(other.as_ptr(), &*company));
+        }
+    }
+
+    /// As while tokens are being revoked: time passes between reading and writing, and a member may have to leave.
+    async fn read_ahead(self: &Rc<Self>, company: &Company) {
+        if let Some(state) = &mut *company.0.borrow_mut() {
+            state.cohort.read_ahead(self.budget());
+        }
+        tokio::time::sleep(self.rng.millis(0, 50)).await;
+        if let Some(state) = &mut *company.0.borrow_mut()
+            && self.rng.chance(30)
+            && let Some(leaver) = state.cohort.leave()
+        {
+            self.release(leaver);
         }
     }
 

@@ -155,12 +155,18 @@ impl<K: Kind> Open<K> {
             let members = u32::try_from(self.members()).unwrap_or(u32::MAX);
             let look = LOOK_EVERY.max(LOOK_FOR_EACH.saturating_mul(members));
             // Who has gone shows in writing; who is old, or may not be told more, does not.
-            while changes != front.access().changes()
-                || (ends && clock.monotonic() >= looked + look)
-            {
+            if changes != front.access().changes() || (ends && clock.monotonic() >= looked + look) {
                 changes = front.access().changes();
                 self.look(front).await;
                 looked = clock.monotonic();
+            }
+            if changes != front.access().changes() {
+                // Revocations may go on for ever. Only those before the events count for them.
+                if let Some(state) = &mut *self.lock() {
+                    state.cohort.read_ahead(STREAM_BUDGET);
+                }
+                changes = front.access().changes();
+                self.look(front).await;
             }
             match self.next(front) {
                 Next::Write => {
