@@ -216,6 +216,12 @@ impl Route {
         }
     }
 
+    /// There is one more target, behind the others.
+    pub const fn add_target(&mut self) -> Target {
+        self.targets += 1;
+        Target(self.targets - 1)
+    }
+
     /// Ends it here and now: nobody left can answer.
     ///
     /// # Errors

@@ -40,9 +40,31 @@ enum End {
     Time,
 }
 
+/// The nodes that a packet may be sent to, as its [`Route`] counts them.
+struct Targets(Arc<[NodeId]>);
+
+impl Targets {
+    fn node(&self, target: Target) -> NodeId {
+        self.0[target.0]
+    }
+
+    fn place(&self, node: NodeId) -> Option<Target> {
+        self.0.iter().position(|it| *it == node).map(Target)
+    }
+
+    /// Has `route` try `node` next, which may have become a voter since the route began.
+    fn lead(&mut self, route: &mut Route, node: NodeId) {
+        let target = self.place(node).unwrap_or_else(|| {
+            self.0 = self.0.iter().copied().chain([node]).collect();
+            route.add_target()
+        });
+        route.lead(target);
+    }
+}
+
 impl Node {
-    /// The nodes that a shard's command may be sent to, this one among them.
-    fn targets(&self, shard: &Shard) -> Arc<[NodeId]> {
+    /// The voters of a shard, and this node.
+    fn targets(&self, shard: &Shard) -> Targets {
         let mut voters = shard.group.known_voters();
         if voters.is_empty() {
             // The group has just begun; its first voters are the cluster's.
@@ -50,9 +72,9 @@ impl Node {
             voters = of_cluster.into_iter().flatten().collect();
         }
         if voters.contains(&self.me()) {
-            return voters;
+            return Targets(voters);
         }
-        voters.iter().copied().chain([self.me()]).collect()
+        Targets(voters.iter().copied().chain([self.me()]).collect())
     }
 
     /// Has `commands` ordered and applied by the shard's leader, in as few packets as may be; a result for each. Those
@@ -106,12 +128,10 @@ impl Node {
         let began = clock.monotonic();
         let [mut ends, queued_until] = [deadline, queued].map(|time| began.saturating_add(time));
         let shard = self.formed_shard(id, deadline).await?;
-        let (mut turn, targets) = (shard.turns.take(), self.targets(&shard));
-        let place = |node: NodeId| targets.iter().position(|it| *it == node).map(Target);
+        let (mut turn, mut targets) = (shard.turns.take(), self.targets(&shard));
         let mut known = shard.group.likely_leader();
-        let here = place(self.me()).unwrap_or(Target(0));
-        let first = |known: Option<NodeId>| known.and_then(place).unwrap_or(here);
-        let mut route = Route::new(id, targets.len(), first(known), began, deadline);
+        let mut route = Route::new(id, targets.0.len(), Target(0), began, deadline);
+        targets.lead(&mut route, known.unwrap_or(self.me()));
         // Nobody is tried twice on another's word before a wait: hints may be older than what they speak of.
         let mut tried: Vec<Target> = Vec::new();
         let mut charge = shard.leaderless.charge();
@@ -120,23 +140,27 @@ impl Node {
                 Action::Done(result) => return result.map(|reply| vec![Ok(reply)]),
                 Action::SleepUntil(until) => {
                     charge.admit(&route, &packet.commands)?;
-                    // Nobody is to wait for one that cannot go to the leader.
-                    let turn = (&mut turn, known.is_none_or(|it| place(it).is_some()));
-                    known = self.pause(&shard, &route, turn, known, until).await?;
+                    known = self.pause(&shard, &route, &mut turn, known, until).await?;
                     tried.clear();
                     if clock.monotonic() < ends {
-                        route.lead(first(known));
+                        targets.lead(&mut route, known.unwrap_or(self.me()));
                     }
                 }
-                Action::Try { target, .. } if !self.is_worth_trying(&shard, targets[target.0]) => {
+                Action::Try { target, .. }
+                    if !self.is_worth_trying(&shard, targets.node(target)) =>
+                {
                     tried.push(target);
                     route.outcome(Outcome::NotReached, clock.monotonic(), rng);
                 }
                 Action::Try { target, patience } => {
                     tried.push(target);
-                    let (to, times) = ((targets[target.0], known), (patience, queued_until));
+                    let (to, times) = ((targets.node(target), known), (patience, queued_until));
                     let (outcome, end) = self.try_once(&shard, to, &packet, &mut turn, times).await;
-                    let hinted = |node| place(node).filter(|_| self.is_worth_trying(&shard, node));
+                    let hinted = |node| {
+                        targets
+                            .place(node)
+                            .filter(|_| self.is_worth_trying(&shard, node))
+                    };
                     let outcome = match judged(outcome, hinted, &tried) {
                         Break(replies) => {
                             return Ok(replies.into_iter().map(|it| route.result_of(it)).collect());
@@ -153,9 +177,7 @@ impl Node {
                     if let End::Leader(newer) = end {
                         known = Some(newer);
                         tried.clear();
-                        if let Some(target) = place(newer) {
-                            route.lead(target);
-                        }
+                        targets.lead(&mut route, newer);
                     } else if self.answering_nodes().contains(&to.0) {
                         route.note_wait(now);
                     }
@@ -185,7 +207,7 @@ impl Node {
         &self,
         shard: &Shard,
         route: &Route,
-        (turn, keeps_turn): (&mut Turn<'_>, bool),
+        turn: &mut Turn<'_>,
         known: Option<NodeId>,
         until: Duration,
     ) -> Result<Option<NodeId>, LogError> {
@@ -197,7 +219,7 @@ impl Node {
             () = self.reach.is_given_up(shard.group.id(), clock), if !route.may_be_stored() => {
                 Err(LogError::NoMajority { shard: shard.id })
             }
-            () = turn.is_called(clock), if keeps_turn => Ok(known),
+            () = turn.is_called(clock) => Ok(known),
             () = clock.sleep(left) => Ok(known),
         }
     }

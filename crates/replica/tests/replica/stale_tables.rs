@@ -171,3 +171,24 @@ async fn an_only_replica_keeps_every_group_until_its_successor_has_all() {
     cluster.wait_for_end(0).await;
     assert_eq!(cluster.publish(lost, 10).await, 3);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_publish_that_waits_goes_to_a_leader_that_became_a_voter_meanwhile() {
+    let mut cluster = Cluster::three(8).await;
+    let new = cluster.join(0).await;
+    let [of_meta, of_shard, at] = cluster.spread_leaders().await;
+    for voter in [of_meta, of_shard] {
+        cluster
+            .net
+            .refuse(&cluster.address(at), &cluster.address(voter));
+    }
+    let replacing = async {
+        cluster.replace(of_meta, of_shard, new).await;
+        cluster.wait_until_is(of_meta, new, Standing::Voter).await;
+        cluster.replica(at).hand_over(WITHIN).await;
+        cluster.replica(of_meta).hand_over(WITHIN).await;
+        cluster.wait_until_leads(new).await;
+    };
+    let (offset, ()) = tokio::join!(biased; cluster.publish(at, 10), replacing);
+    assert_eq!(offset, 1);
+}
