@@ -268,11 +268,22 @@ impl Node {
         }
     }
 
+    /// A node that goes down stands for election only where the others have elected nobody: it may have an entry that they lack,
+    /// and then votes for none of them. What it wins is handed over again.
+    async fn stand_where_needed(self: Arc<Self>) {
+        let patience = 3 * self.ground.timing.election_max;
+        loop {
+            self.env.clock.sleep(limits::KEEP_EVERY).await;
+            self.stand_in(|group| !group.leads() && group.silence_of_leaders() >= patience);
+        }
+    }
+
     /// Hands over whatever this node leads, for at most `deadline`.
-    pub(crate) async fn hand_over(&self, deadline: Duration) {
-        // Whoever hands over does not take it back, also not after this.
-        self.handing_over.store(true, Ordering::Release);
+    pub(crate) async fn hand_over(self: &Arc<Self>, deadline: Duration) {
         self.groups().iter().for_each(|group| group.may_not_elect());
+        if !self.handing_over.swap(true, Ordering::AcqRel) {
+            self.spawn("last-candidate", Arc::clone(self).stand_where_needed());
+        }
         let handing = async {
             loop {
                 let groups = self.groups();

@@ -12,7 +12,7 @@ use std::{
 use futures_util::StreamExt as _;
 
 use super::{Node, held};
-use crate::{Stream, admission::REACH, identity::NodeId};
+use crate::{Stream, admission::REACH, group::Group, identity::NodeId};
 
 /// How often a leader's message that waits looks whether it may go on.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
@@ -58,6 +58,17 @@ impl Node {
         if !age.is_old {
             self.voting.store(true, Ordering::Release);
             self.groups().iter().for_each(|group| group.may_elect());
+        }
+    }
+
+    /// Lets this node stand for election in the `chosen` groups only, if it votes at all.
+    pub(super) fn stand_in(&self, chosen: impl Fn(&Group) -> bool) {
+        let _unchanged = held(&self.disk_age);
+        for group in self.groups() {
+            match self.voting.load(Ordering::Acquire) && chosen(&group) {
+                true => group.may_elect(),
+                false => group.may_not_elect(),
+            }
         }
     }
 

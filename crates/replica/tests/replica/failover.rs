@@ -165,3 +165,28 @@ async fn a_leader_whose_successor_is_lost_hands_over_to_the_next() {
         );
     }
 }
+
+/// It refuses its vote to the shorter log, and may take a minute to send its subscribers away.
+#[tokio::test(start_paused = true)]
+async fn a_draining_replica_that_alone_has_the_last_entry_passes_it_on() {
+    for seed in cluster::seeds(0..4) {
+        let mut cluster = Cluster::three(seed).await;
+        let [behind, leader, draining] = cluster.spread_leaders().await;
+        cluster
+            .replica(draining)
+            .hand_over(Duration::from_secs(5))
+            .await;
+        cluster.cut_between(leader, behind);
+        cluster.publish(leader, 10).await;
+        cluster.cut_power(leader).await;
+        cluster.net.heal();
+        let began = Instant::now();
+        assert_eq!(cluster.publish(behind, 10).await, 2);
+        let took = began.elapsed();
+        assert!(
+            took < 6 * Timing::default().election_max,
+            "{seed}: {took:?}"
+        );
+        cluster.wait_until_leads(behind).await;
+    }
+}
