@@ -279,7 +279,7 @@ impl RemoteLog {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
-            self.link.failed(target, &error);
+            self.link.failed_within(target, &error, patience);
             // Also where this one has answered: it may be cut off from those that know.
             target = (target + 1) % self.link.upstreams();
             match error {

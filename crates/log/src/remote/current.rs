@@ -1,4 +1,5 @@
-//! What the cluster has decided, as a node knows it that follows others: asked of its upstream, all the time.
+//! What the cluster has decided, as a node knows it that follows others: asked of its upstream all the time, and of the
+//! others while that one cannot tell.
 //!
 //! Invariant: an upstream that is not current itself makes nobody current, and takes no revocation back.
 
@@ -14,7 +15,7 @@ use halley_env::Task;
 use tokio::sync::Notify;
 use tracing::debug;
 
-use super::link::Link;
+use super::{UpstreamError, link::Link};
 use crate::{Cluster, limits, revocations::Revocations};
 
 /// What an upstream says of decisions.
@@ -110,12 +111,14 @@ impl Current {
         self.once(|| self.is(link).then_some(())).await;
     }
 
-    /// The revocations, once they are others than those of this number.
+    /// The revocations, once they are others than those of this number, or of another cluster than now.
     pub(super) async fn revocations(&self, known: u64) -> Arc<Revocations> {
+        let before = self.state().revocations.as_ref().map(|(of, _)| *of);
         self.once(|| {
             let state = self.state();
-            let (_, list) = state.revocations.as_ref()?;
-            (list.number() != known).then(|| Arc::clone(list))
+            let (of, list) = state.revocations.as_ref()?;
+            let is_other = list.number() != known || before.is_some_and(|before| before != *of);
+            is_other.then(|| Arc::clone(list))
         })
         .await
     }
@@ -133,11 +136,14 @@ impl Current {
 
     async fn ask(self: Arc<Self>, link: Arc<Link>) {
         let clock = Arc::clone(&link.env().clock);
+        let (mut preferred, mut upstream) = (0, 0);
         loop {
             let cluster = link.formed().await;
             let asked = clock.monotonic();
             let known = self.state().number(cluster);
-            let upstream = link.preferred();
+            if std::mem::replace(&mut preferred, link.preferred()) != preferred {
+                upstream = preferred;
+            }
             let asking = link
                 .upstream(upstream)
                 .decisions(cluster, known, limits::HELLO_MAX);
@@ -158,9 +164,19 @@ impl Current {
                 }
                 Err(why) => {
                     debug!(%why, "no decisions");
+                    // Who waits for decisions reads no stream that could fail. Silence may be a full line.
+                    if matches!(
+                        why,
+                        UpstreamError::Unreachable(_) | UpstreamError::OtherCluster
+                    ) {
+                        link.suspect(upstream);
+                    }
                     false
                 }
             };
+            if !is_known {
+                upstream = (upstream + 1) % link.upstreams();
+            }
             let pause = match is_known {
                 true => limits::CURRENT_EVERY,
                 false => limits::BACKOFF_LAST.min(limits::CURRENT_EVERY / 4),

@@ -140,7 +140,7 @@ impl<'a> Forwarding<'a> {
             upstream.submit_all(self.cluster, self.shard, commands.to_vec(), patience, clock);
         let answers = call.await;
         let failed = |error| {
-            self.link.failed(index, &error);
+            self.link.failed_within(index, &error, attempt);
             match error {
                 UpstreamError::Unreachable(_) | UpstreamError::OtherCluster => Outcome::NotReached,
                 UpstreamError::NoAnswer(_) => Outcome::NoAnswer,

@@ -21,6 +21,8 @@ use crate::{Cluster, LogError, backoff::Backoff, limits, route::Leaderless};
 
 /// How much longer than told an upstream may take to say that time is up.
 const GRACE: Duration = Duration::from_millis(250);
+/// A call that had less time may get no answer from a healthy upstream.
+const HASTY_BELOW: Duration = Duration::from_secs(1);
 
 /// The upstreams and what is known of them.
 #[derive(Debug)]
@@ -41,6 +43,8 @@ struct State {
     heard: Duration,
     /// The upstream that has answered, and has not failed since.
     up: Option<usize>,
+    /// A call to that one has failed that proves nothing: the next question of how things stand decides.
+    is_suspected: bool,
     /// The one that was kept to until it left in order, and how that looked; until another round of asking is over.
     left: Option<(usize, String)>,
     /// The one to ask first.
@@ -152,7 +156,7 @@ impl Link {
     }
 
     /// Takes note of a failed call: unless the upstream itself answered, another one is looked for.
-    pub(super) fn failed(&self, index: usize, error: &UpstreamError) {
+    fn failed(&self, index: usize, error: &UpstreamError) {
         match error {
             UpstreamError::Log(LogError::Draining) => self.part(index, error, true),
             UpstreamError::Log(_) => {}
@@ -160,6 +164,25 @@ impl Link {
             | UpstreamError::NoAnswer(_)
             | UpstreamError::OtherCluster => self.doubt(index, error),
         }
+    }
+
+    /// The same of a call that had so much `time`. All subscribers pay for a change, so one caller's haste causes none.
+    pub(super) fn failed_within(&self, index: usize, error: &UpstreamError, time: Duration) {
+        let is_hasty = matches!(error, UpstreamError::NoAnswer(_)) && time < HASTY_BELOW;
+        if !(is_hasty && self.suspect(index)) {
+            self.failed(index, error);
+        }
+    }
+
+    /// Has `index` asked at once how things stand, and left unless it answers; `false` where it is not kept to.
+    pub(super) fn suspect(&self, index: usize) -> bool {
+        let mut state = self.state();
+        let is_up = state.up == Some(index);
+        if is_up && !std::mem::replace(&mut state.is_suspected, true) {
+            drop(state);
+            self.changed.notify_waiters();
+        }
+        is_up
     }
 
     /// Looks for another upstream than `index`, if that one is still kept to.
@@ -218,7 +241,7 @@ impl Link {
                     state.told = None;
                 }
                 state.cluster = Some(cluster);
-                state.up = Some(index);
+                (state.up, state.is_suspected) = (Some(index), false);
                 state.heard = now;
                 state.preferred = index;
             });
@@ -251,13 +274,20 @@ impl Link {
                         self.note_heard();
                         let (amiss, lags) = (amiss(&told), told.lag.is_some());
                         self.state().told = Some(told);
+                        self.state().is_suspected = false;
                         if let Some(why) = amiss
                             && let Some(better) = self.better(index, cluster, lags).await
                         {
                             return self.leave(index, better, &why);
                         }
                     }
-                    Err(why) => debug!(upstream = self.name(index), %why, "no standing"),
+                    Err(why) => {
+                        debug!(upstream = self.name(index), %why, "no standing");
+                        let is_suspected = std::mem::take(&mut self.state().is_suspected);
+                        if is_suspected {
+                            self.failed(index, &why);
+                        }
+                    }
                 },
             }
             // A new cluster raises its feature level a moment after it has begun.
@@ -267,6 +297,7 @@ impl Link {
                 tokio::select! {
                     biased;
                     () = &mut failed => return,
+                    () = self.once(|state| state.is_suspected.then_some(())) => break,
                     () = self.env.clock.sleep(Duration::from_secs(1)) => {}
                 }
                 self.tell_lag();

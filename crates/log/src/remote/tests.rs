@@ -1,5 +1,7 @@
 //! Upstreams that come late, go, and come back as another cluster.
 
+mod changing;
+
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use halley_shard::{

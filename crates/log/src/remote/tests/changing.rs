@@ -1,0 +1,89 @@
+//! When an edge turns to another upstream, and when it does not.
+
+use tokio::time::{sleep, timeout};
+
+use super::*;
+
+/// A replica of a cluster that has revoked these tokens.
+fn revoking(cluster: u64, tokens: &[&str]) -> Arc<Deciding> {
+    let mut list = Revocations::default();
+    for token in tokens {
+        let revocation = Revocation {
+            revoked: Revoked::Token((*token).into()),
+            at: 1,
+            kept_until: 9,
+        };
+        list.add(&revocation).unwrap();
+    }
+    Arc::new(Deciding {
+        log: memory(cluster),
+        revocations: Mutex::new(list),
+        is_cut_off: AtomicBool::new(false),
+    })
+}
+
+/// A hub that waits to be current reads no stream, so no stream fails.
+#[tokio::test(start_paused = true)]
+async fn an_edge_that_only_waits_for_decisions_leaves_an_upstream_that_is_gone() {
+    let (log, links) = linked(&[1, 1]);
+    log.keep_current();
+    log.current().await;
+    links[0].replace(None);
+    sleep(ms(5_000)).await;
+    assert_eq!((log.link.up(), log.is_current()), (Some(1), true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn revocations_are_asked_of_others_while_the_upstream_is_cut_off() {
+    let ((log, links), upstream) = (linked(&[1, 1]), revoking(1, &[]));
+    links[0].replace(Some(upstream.clone()));
+    log.keep_current();
+    log.current().await;
+    links[1].replace(Some(revoking(1, &["t1"])));
+    upstream.is_cut_off.store(true, Ordering::Relaxed);
+    let list = timeout(ms(2_000), log.revocations(0)).await;
+    assert!(list.expect("in time").cover(Some("t1"), None, 9));
+}
+
+#[tokio::test(start_paused = true)]
+async fn as_many_revocations_of_another_cluster_are_others() {
+    let (log, links) = linked(&[1]);
+    links[0].replace(Some(revoking(1, &["old"])));
+    log.keep_current();
+    let known = log.revocations(0).await.number();
+    links[0].replace(Some(revoking(2, &["new"])));
+    let (list, _) = tokio::join!(
+        timeout(ms(10_000), log.revocations(known)),
+        log.barrier(SHARD, ms(5_000))
+    );
+    assert!(list.expect("in time").cover(Some("new"), None, 9));
+}
+
+#[tokio::test(start_paused = true)]
+async fn short_deadlines_make_an_edge_leave_only_an_upstream_that_is_silent() {
+    for (delay, publishes, kept) in [
+        (400, false, 0),
+        (400, true, 0),
+        (60_000, false, 1),
+        (60_000, true, 1),
+    ] {
+        let (log, links) = linked(&[1, 1]);
+        log.formed().await;
+        sleep(ms(100)).await;
+        links[0].set_weather(conformance::Weather {
+            delay_min: ms(delay),
+            delay_max: ms(delay),
+            ..Default::default()
+        });
+        let has_failed = match publishes {
+            true => log.submit(SHARD, tick(), ms(10)).await.is_err(),
+            false => log.barrier(SHARD, ms(10)).await.is_err(),
+        };
+        sleep(ms(3_000)).await;
+        assert_eq!(
+            (has_failed, log.link.up()),
+            (true, Some(kept)),
+            "{delay} ms, {publishes}"
+        );
+    }
+}
