@@ -254,9 +254,9 @@ impl Quotas {
         state.known.insert(name);
     }
 
-    /// `client` begins one more channel, unless it has paid for it before.
+    /// `client` begins one more channel, unless it has paid for it before, or somebody has while it was looked for.
     pub(crate) fn begin_channel(&self, client: ClientAddress, name: u64) -> Result<(), Exceeded> {
-        let Some(inner) = self.of(client) else {
+        let Some(inner) = self.of(client).filter(|_| !self.is_known(name)) else {
             return Ok(());
         };
         let Some(left) = inner.left_of(client, name) else {
@@ -271,7 +271,7 @@ impl Quotas {
 
     /// The same of publishes that have an order of their own: how long this one has to wait.
     pub(crate) fn wait_to_begin_channel(&self, client: ClientAddress, name: u64) -> Duration {
-        let Some(inner) = self.of(client) else {
+        let Some(inner) = self.of(client).filter(|_| !self.is_known(name)) else {
             return Duration::ZERO;
         };
         if let Some(left) = inner.left_of(client, name) {

@@ -15,6 +15,7 @@ use halley_auth::Who;
 use halley_env::Env;
 use halley_hub::Hub;
 use halley_log::{Cluster, Publisher, ShardLog};
+use halley_net::Drain;
 use halley_shard::{ChannelName, ClientAddress, Interest};
 use halley_wire::{Code, Rejection, request};
 use std::sync::Arc;
@@ -42,10 +43,18 @@ pub(crate) struct Broker {
     refuser: Refuser,
     waves: Arc<Waves>,
     allowances: Arc<Allowances>,
+    /// Begins when the listener stops.
+    stopping: Drain,
 }
 
 impl Broker {
-    pub(crate) fn new(hub: Hub, publisher: Publisher, config: GrpcConfig, env: Env) -> Self {
+    pub(crate) fn new(
+        hub: Hub,
+        publisher: Publisher,
+        config: GrpcConfig,
+        stopping: Drain,
+        env: Env,
+    ) -> Self {
         let refuser = Refuser::new(Arc::clone(&env.rng));
         Self {
             hub,
@@ -53,6 +62,7 @@ impl Broker {
             config: Arc::new(config),
             waves: Arc::new(Waves::start(&env)),
             allowances: Arc::default(),
+            stopping,
             env,
             refuser,
         }

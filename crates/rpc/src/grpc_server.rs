@@ -6,7 +6,7 @@ use halley_auth::Access;
 use halley_env::Env;
 use halley_hub::Hub;
 use halley_log::{ClusterAdmin, Publisher};
-use halley_net::{Proxies, ServerSide};
+use halley_net::{DrainSwitch, Proxies, ServerSide};
 use halley_wire::limits::Limits;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
@@ -81,6 +81,7 @@ impl Default for GrpcConfig {
 pub struct GrpcServer {
     listening: Listening,
     health: HealthReporter,
+    stopping: DrainSwitch,
     grace: Duration,
 }
 
@@ -105,7 +106,8 @@ impl GrpcServer {
         let observe = Observe::new(Arc::clone(&env.clock));
         let access = config.access.clone();
         let cluster = ClusterServer::new(Cluster::new(admin, access, config.deadline, &env));
-        let broker = BrokerServer::new(Broker::new(hub, publisher, config, env.clone()))
+        let (stopping, heard) = DrainSwitch::new(&env);
+        let broker = BrokerServer::new(Broker::new(hub, publisher, config, heard, env.clone()))
             .max_decoding_message_size(limits::DECODED_BYTES_MAX);
         let told = health.clone();
         let name = "grpc listener";
@@ -140,6 +142,7 @@ impl GrpcServer {
         Self {
             listening,
             health,
+            stopping,
             grace,
         }
     }
@@ -156,9 +159,10 @@ impl GrpcServer {
     }
 
     /// Ends it: no new calls, `grace` for those that run, then connections are cut. Subscriptions end early only if
-    /// the hub was drained before.
+    /// the hub was drained before. Streams of publishes end once what they have read is answered.
     pub async fn stop(self) {
         self.drain().await;
+        self.stopping.begin(self.grace);
         self.listening.stop(self.grace).await;
     }
 }

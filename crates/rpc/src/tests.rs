@@ -15,6 +15,7 @@ pub(crate) mod packets;
 mod peers;
 mod publish;
 mod read;
+mod stopping;
 mod stream;
 mod subscribe;
 mod tls;

@@ -7,13 +7,14 @@ mod compact;
 mod pace;
 mod queue;
 
-use std::{collections::BTreeMap, mem, pin::pin, sync::Arc};
+use std::{collections::BTreeMap, mem, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::{
     future::poll_immediate,
     stream::{self, BoxStream, StreamExt},
 };
 use halley_auth::{Verb, Who};
+use halley_env::BoxFuture;
 use halley_log::Stream;
 use halley_shard::{ChannelName, Interest, ProducerId, Publication, ShardId};
 use halley_wire::{Code, Rejection};
@@ -41,6 +42,7 @@ pub(super) fn results(
     // It goes from answer to answer, and is large.
     let state = Box::new(Publishing {
         queue: Queue::new(Arc::clone(&broker), who.address),
+        stops: broker.stopping.begins(),
         broker,
         who,
         requests: Some(requests),
@@ -64,6 +66,8 @@ struct Publishing {
     who: Who,
     /// `None` once the client has said all, or something that ends the stream.
     requests: Option<Streaming<v1::PublishRequest>>,
+    /// Completes when the listener stops.
+    stops: BoxFuture<'static, Duration>,
     compactor: Compactor,
     producer: Option<ProducerId>,
     /// Number of the newest request.
@@ -85,12 +89,16 @@ impl Publishing {
                 self.forget().await;
                 return self.ended_by.take().map(|status| vec![Err(status)]);
             }
-            let room = self.queue.has_room();
+            let (room, reads) = (self.queue.has_room(), self.requests.is_some());
             let requests = self.requests.as_mut().filter(|_| room);
             tokio::select! {
                 biased;
                 answered = self.queue.next(), if !self.queue.is_empty() => {
                     return Some(answered.into_iter().map(|it| Ok(self.answer(it))).collect());
+                }
+                _ = &mut self.stops, if reads => {
+                    let detail = "this node goes down: send what has no answer to another one";
+                    self.end(Some(self.broker.refuser.status(&Rejection::new(Code::Draining, detail))));
                 }
                 request = receive(requests) => self.take_all(request).await,
             }

@@ -21,7 +21,7 @@ const AGES: u32 = 8;
 
 /// Serves `incoming` by what `serve` makes of connections that become so old; by one server where there is no greatest age.
 pub(crate) async fn by_age<S>(
-    mut incoming: Incoming,
+    incoming: Incoming,
     leave: BoxFuture<'static, ()>,
     most: Option<Duration>,
     serve: impl Fn(Incoming, BoxFuture<'static, ()>, Option<Duration>) -> S,
@@ -48,11 +48,14 @@ where
     };
     let (ways, servers): (Vec<_>, Vec<_>) = (0..AGES).map(server).unzip();
     let spreading = async {
+        let mut incoming = incoming.take_until(leave.clone());
         let mut turn = ways.iter().cycle();
         while let (Some(connection), Some(way)) = (incoming.next().await, turn.next()) {
             // A server that takes no more is leaving, and so are the others.
             let _leaving = way.send(connection).await;
         }
+        // Closes the port: a caller that is refused knows that nothing was begun.
+        drop(incoming);
         pending::<()>().await;
     };
     tokio::select! {

@@ -135,7 +135,12 @@ impl ShardLog for Counting {
         at_least: Revision,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<ReadAnswer, LogError>> {
-        self.log.read(shard, query, at_least, deadline)
+        Box::pin(async move {
+            let answer = self.log.read(shard, query, at_least, deadline).await;
+            // As over a network, others go on before it arrives.
+            tokio::task::yield_now().await;
+            answer
+        })
     }
 
     fn barrier(

@@ -41,7 +41,7 @@ pub(super) async fn answers(
     }
 }
 
-fn text(answer: &v1::PublishStreamResponse) -> String {
+pub(super) fn text(answer: &v1::PublishStreamResponse) -> String {
     let outcome = answer
         .outcome
         .as_ref()

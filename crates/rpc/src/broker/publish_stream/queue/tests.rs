@@ -100,7 +100,14 @@ impl Node {
         let quotas = Quotas::new(quotas, Arc::clone(&env.clock));
         let publisher = Publisher::new(log.clone(), env.clone()).within(quotas);
         let hub = Hub::start(log.clone(), env.clone(), HubConfig::default());
-        let broker = Arc::new(Broker::new(hub, publisher, GrpcConfig::default(), env));
+        let (_, never) = halley_net::DrainSwitch::new(&env);
+        let broker = Arc::new(Broker::new(
+            hub,
+            publisher,
+            GrpcConfig::default(),
+            never,
+            env,
+        ));
         let node = Self { log, broker };
         for channel in [0, 1] {
             node.publish_without_quota(channel).await;
@@ -353,4 +360,19 @@ async fn a_stream_without_repeats_asks_each_shard_one_question_at_a_time() {
     let _held = tokio::time::timeout(Duration::from_secs(60), queue.go_on()).await;
     assert_eq!(node.log.packets()[before..], [1; 6]);
     assert_eq!(node.publish_without_quota(0).await, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_channel_counts_once_for_publishes_that_come_together() {
+    let broker = Node::new(0, &[]).await.broker;
+    let is_stored = async |channel| {
+        let (events, deadline) = (vec![publication(channel)], broker.config.deadline);
+        broker
+            .publisher
+            .publish_from(client(), events, deadline)
+            .await[0]
+            .is_ok()
+    };
+    assert_eq!(tokio::join!(is_stored(2), is_stored(2)), (true, true));
+    assert!(!is_stored(3).await);
 }

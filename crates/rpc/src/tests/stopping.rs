@@ -1,0 +1,59 @@
+//! What publishers meet at a listener that stops.
+
+use futures_util::{
+    StreamExt as _,
+    stream::{iter, pending},
+};
+use tokio::net::TcpStream;
+
+use super::{
+    packets::Counting,
+    stream::{first, numbered, text},
+    *,
+};
+
+#[tokio::test]
+async fn a_stream_of_publishes_has_its_answers_and_is_told_that_its_node_goes_down() {
+    stop_with_a_publish_under_way(None).await;
+}
+
+#[tokio::test]
+async fn a_listener_whose_connections_age_takes_no_more_once_it_stops() {
+    stop_with_a_publish_under_way(Some(Duration::from_secs(3_600))).await;
+}
+
+async fn stop_with_a_publish_under_way(connection_age_max: Option<Duration>) {
+    let log = memory(Settings::default());
+    let counting = Counting::new(Arc::clone(&log));
+    let config = GrpcConfig {
+        connection_age_max,
+        grace: 10 * PATIENCE,
+        ..GrpcConfig::default()
+    };
+    let node = Node::over(counting.clone(), log, config).await;
+    let (address, mut client) = (node.server.address(), node.client.clone());
+    let gate = counting.gate.write().await;
+    let requests = iter([first(numbered("/a", 1))]).chain(pending());
+    let mut answers = client
+        .publish_stream(requests)
+        .await
+        .expect("opened")
+        .into_inner();
+    counting.given.notified().await;
+
+    let stopped = tokio::spawn(node.stop());
+    within("the port to close", async {
+        while TcpStream::connect(address).await.is_ok() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await;
+    drop(gate);
+    let answer = within("the answer", answers.message())
+        .await
+        .expect("no error");
+    assert_eq!(text(&answer.expect("an answer")), "1: /a 1");
+    let end = refused(within("the stream's end", answers.message()).await);
+    assert_eq!(end, (Code::Unavailable, "draining".to_owned()));
+    within("the node's end", stopped).await.expect("no panic");
+}
