@@ -86,7 +86,8 @@ async fn strike_leader(broker: &Broker, rng: &SeededRng, name: &'static str, a: 
     broker.struck_by(name, format!("n{}", led + 1), proof);
 }
 
-async fn leader(broker: &Broker, asked: usize, shard: ShardId) -> Option<usize> {
+/// Who leads `shard`, as far as the replica `asked` knows.
+pub(crate) async fn leader(broker: &Broker, asked: usize, shard: ShardId) -> Option<usize> {
     let groups = broker.nodes[asked].status().await?.groups;
     // The first is the cluster's own.
     let leader = groups.get(1 + usize::from(shard.get()))?.leader.as_ref()?;

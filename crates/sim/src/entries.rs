@@ -43,7 +43,7 @@ async fn leader_at(node: &Node, place: usize) -> Option<Leader> {
     // Any other setting would be refused: most seeds have smaller shards than an operator may set.
     let mut settings = status.settings.into_iter();
     let setting = settings.find(|(key, _)| shares::KEYS.contains(&key.as_str()))?;
-    let leads = meta.leader == Some(format!("{node:?}")) && set_again(node, &setting).await;
+    let leads = meta.leader == Some(format!("{node:?}")) && set(node, &setting).await;
     leads.then_some(Leader {
         place,
         committed: meta.committed,
@@ -51,11 +51,8 @@ async fn leader_at(node: &Node, place: usize) -> Option<Leader> {
     })
 }
 
-/// An operator sets through `node` what is set already; whether that was decided.
-pub(crate) fn set_again(
-    node: &Node,
-    setting: &(String, String),
-) -> impl Future<Output = bool> + use<> {
+/// An operator sets something through `node`; whether that was decided.
+pub(crate) fn set(node: &Node, setting: &(String, String)) -> impl Future<Output = bool> + use<> {
     let (running, (key, value)) = (node.admin(), setting.clone());
     async move {
         let Some((admin, process)) = running else {

@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 
 use crate::{
     broker::Broker,
-    entries::{Leader, leader, set_again},
+    entries::{Leader, leader, set},
     seeded::SeededRng,
 };
 
@@ -54,7 +54,7 @@ async fn strike_follower(broker: &Broker, rng: &SeededRng, name: &'static str, a
 async fn decide(broker: &Broker, rng: &SeededRng, leader: &Leader, mut time: Duration) -> usize {
     let mut asked = JoinSet::new();
     while !time.is_zero() {
-        asked.spawn_local(set_again(&broker.nodes[leader.place], &leader.setting));
+        asked.spawn_local(set(&broker.nodes[leader.place], &leader.setting));
         let pause = rng.millis(10, 60).min(time);
         tokio::time::sleep(pause).await;
         time -= pause;

@@ -24,6 +24,7 @@ mod node;
 mod plan;
 mod process;
 mod publishers;
+mod raising;
 mod readers;
 mod receiving;
 mod recorder;

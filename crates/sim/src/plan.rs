@@ -32,6 +32,8 @@ pub(crate) struct Plan {
     pub settings: Settings,
     /// Nothing but the count of a channel's events trims it, and no channel is erased.
     pub by_count: bool,
+    /// An operator raises that count during the faults.
+    pub raises: bool,
     /// Channels that are published to.
     pub channels: u64,
     /// Concurrent publishers.
@@ -114,6 +116,7 @@ impl Plan {
             replace_after: rng.millis(2_000, 12_000),
             settings: settings(&rng, channels, by_count),
             by_count,
+            raises: by_count && replicas > 1 && SeededRng::new(seed ^ 0x7261_6973).chance(50),
             channels,
             publishers: rng.between(1, 4),
             publishes: rng.between(20, 90),

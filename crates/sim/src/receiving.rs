@@ -13,7 +13,7 @@ use tokio::{task::JoinSet, time::Instant};
 
 use crate::{
     broker::Broker,
-    entries::{Leader, leader, set_again},
+    entries::{Leader, leader, set},
     lineage::DATA,
     node::Node,
     process::Crash,
@@ -55,7 +55,7 @@ async fn strike_leader(broker: &Broker, rng: &SeededRng, name: &'static str, a: 
     }
     let mut unheard = JoinSet::new();
     for _ in 0..ALONE {
-        unheard.spawn_local(set_again(node, &leader.setting));
+        unheard.spawn_local(set(node, &leader.setting));
     }
     // What it had when it was cut off it may still write down as a snapshot of its own.
     let own = leader.committed + OWN;
@@ -84,7 +84,7 @@ async fn decide_without(broker: &Broker, rng: &SeededRng, leader: &Leader) -> bo
     let (mut asked, mut decided) = (JoinSet::new(), 0);
     for _ in 0..TOGETHER_TRIES {
         let other = others[rng.place(others.len())];
-        asked.spawn_local(set_again(&broker.nodes[other], &leader.setting));
+        asked.spawn_local(set(&broker.nodes[other], &leader.setting));
         tokio::time::sleep(rng.millis(20, 60)).await;
         while let Some(answer) = asked.try_join_next() {
             decided += usize::from(answer.unwrap_or(false));

@@ -11,7 +11,7 @@ use crate::{
     broker::Broker,
     deposing, lagging,
     losses::{self, Loss},
-    receiving,
+    raising, receiving,
     seeded::SeededRng,
     strikes,
 };
@@ -102,6 +102,9 @@ pub(crate) async fn blow(broker: Rc<Broker>) -> Result<(), String> {
     let rng = Rc::new(SeededRng::new(broker.plan.seed ^ 0x7374_6f72));
     let end = tokio::time::Instant::now() + broker.plan.stormy;
     let mut under_way = JoinSet::new();
+    if broker.plan.raises {
+        under_way.spawn_local(raising::strike(Rc::clone(&broker)));
+    }
     while tokio::time::Instant::now() < end {
         tokio::time::sleep(rng.millis(50, 400)).await;
         if broker.ready() {

@@ -81,13 +81,15 @@ impl Node {
         };
         let terms: Vec<_> = self.shards().iter().map(term_of).collect();
         let meta = self.meta().expect("shards follow it");
-        let is_confirmed = tokio::select! {
-            biased;
-            () = meta.machine.when(|state| (!differing.is_in(state)).then_some(())) => false,
-            // The one before may never answer.
-            _ = meta.group.leader_changed(meta.group.leader()) => false,
-            is_confirmed = self.confirm(differing.clone().confirmation()) => is_confirmed,
-        };
+        // Planted: see docs/internals/planted-bugs.md.
+        let is_confirmed = cfg!(halley_bug = "settings_unconfirmed")
+            || tokio::select! {
+                biased;
+                () = meta.machine.when(|state| (!differing.is_in(state)).then_some(())) => false,
+                // The one before may never answer.
+                _ = meta.group.leader_changed(meta.group.leader()) => false,
+                is_confirmed = self.confirm(differing.clone().confirmation()) => is_confirmed,
+            };
         if is_confirmed {
             for (shard, term) in self.shards().iter().zip(terms) {
                 if term.is_some() && term == term_of(shard) {

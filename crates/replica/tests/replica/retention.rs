@@ -1,4 +1,4 @@
-//! Events stay for as long as the settings say: from a cluster's first moment on, and whatever one clock says.
+//! Events stay for as long as the settings say: from a cluster's first moment on, and under a leader whose clock is late.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
