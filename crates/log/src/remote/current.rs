@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::join_all;
 use halley_env::Task;
 use tokio::sync::Notify;
 use tracing::debug;
@@ -51,6 +52,8 @@ struct State {
     since: Option<Duration>,
     /// What was revoked last, and by which cluster.
     revocations: Option<(Cluster, Arc<Revocations>)>,
+    /// The upstream has not answered the last question, or was not current.
+    asks_others: bool,
     task: Option<Task>,
 }
 
@@ -135,20 +138,15 @@ impl Current {
     }
 
     async fn ask(self: Arc<Self>, link: Arc<Link>) {
-        let clock = Arc::clone(&link.env().clock);
-        let (mut preferred, mut upstream) = (0, 0);
+        tokio::join!(biased; self.ask_upstream(&link), self.ask_others(&link));
+    }
+
+    async fn ask_upstream(&self, link: &Link) {
+        let clock = &link.env().clock;
         loop {
             let cluster = link.formed().await;
-            let asked = clock.monotonic();
-            let known = self.state().number(cluster);
-            if std::mem::replace(&mut preferred, link.preferred()) != preferred {
-                upstream = preferred;
-            }
-            let asking = link
-                .upstream(upstream)
-                .decisions(cluster, known, limits::HELLO_MAX);
-            let told = link.guarded(asking, limits::HELLO_MAX).await;
-            let is_known = match told {
+            let (asked, upstream) = (clock.monotonic(), link.preferred());
+            let is_known = match self.decisions(link, upstream, cluster).await {
                 Ok(Decisions {
                     is_current,
                     revocations,
@@ -158,30 +156,57 @@ impl Current {
                     if is_current {
                         state.since = Some(asked);
                     }
-                    drop(state);
-                    self.moved.notify_waiters();
                     is_current
                 }
                 Err(why) => {
                     debug!(%why, "no decisions");
-                    // Who waits for decisions reads no stream that could fail. Silence may be a full line.
-                    if matches!(
-                        why,
-                        UpstreamError::Unreachable(_) | UpstreamError::OtherCluster
-                    ) {
+                    // A hub that waits to be current reads no stream that could fail.
+                    if !self.is(link) {
                         link.suspect(upstream);
                     }
                     false
                 }
             };
-            if !is_known {
-                upstream = (upstream + 1) % link.upstreams();
-            }
+            self.state().asks_others = !is_known;
+            self.moved.notify_waiters();
             let pause = match is_known {
                 true => limits::CURRENT_EVERY,
                 false => limits::BACKOFF_LAST.min(limits::CURRENT_EVERY / 4),
             };
             clock.sleep(pause).await;
         }
+    }
+
+    /// They add revocations, and make nobody current: the events come from the upstream, which may be ahead of them.
+    async fn ask_others(&self, link: &Link) {
+        loop {
+            self.once(|| self.state().asks_others.then_some(())).await;
+            let (cluster, upstream) = (link.formed().await, link.preferred());
+            let others = (0..link.upstreams()).filter(|other| *other != upstream);
+            let asking = others.map(async |other| {
+                if let Ok(told) = self.decisions(link, other, cluster).await
+                    && told.is_current
+                    && told.revocations.is_some()
+                    && link.cluster() == Some(cluster)
+                {
+                    self.state().learn(cluster, told.revocations);
+                    self.moved.notify_waiters();
+                }
+            });
+            tokio::join!(biased; join_all(asking), link.env().clock.sleep(limits::CURRENT_EVERY));
+        }
+    }
+
+    async fn decisions(
+        &self,
+        link: &Link,
+        of: usize,
+        cluster: Cluster,
+    ) -> Result<Decisions, UpstreamError> {
+        let known = self.state().number(cluster);
+        let asking = link
+            .upstream(of)
+            .decisions(cluster, known, limits::HELLO_MAX);
+        link.guarded(asking, limits::HELLO_MAX).await
     }
 }

@@ -264,7 +264,8 @@ impl Link {
         let failed = self.once(|state| state.up.is_none().then_some(()));
         let mut failed = pin!(failed);
         let seconds = limits::STANDING_EVERY.as_secs();
-        for asked in 0_u64.. {
+        let is_new_until = self.env.clock.monotonic() + limits::STANDING_EVERY;
+        loop {
             let asking = self.upstream(index).standing(cluster, limits::HELLO_MAX);
             tokio::select! {
                 biased;
@@ -292,12 +293,16 @@ impl Link {
             }
             // A new cluster raises its feature level a moment after it has begun.
             let is_low = |told: &UpstreamStanding| told.level < level::KNOWN;
-            let may_rise = asked < seconds && self.state().told.as_ref().is_none_or(is_low);
+            let may_rise = self.env.clock.monotonic() < is_new_until
+                && self.state().told.as_ref().is_none_or(is_low);
             for _ in 0..if may_rise { 1 } else { seconds } {
                 tokio::select! {
                     biased;
                     () = &mut failed => return,
-                    () = self.once(|state| state.is_suspected.then_some(())) => break,
+                    () = self.once(|state| state.is_suspected.then_some(())) => {
+                        self.tell_lag();
+                        break;
+                    }
                     () = self.env.clock.sleep(Duration::from_secs(1)) => {}
                 }
                 self.tell_lag();

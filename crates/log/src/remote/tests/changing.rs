@@ -22,15 +22,32 @@ fn revoking(cluster: u64, tokens: &[&str]) -> Arc<Deciding> {
     })
 }
 
+fn delayed(delay: u64) -> conformance::Weather {
+    conformance::Weather {
+        delay_min: ms(delay),
+        delay_max: ms(delay),
+        ..Default::default()
+    }
+}
+
 /// A hub that waits to be current reads no stream, so no stream fails.
 #[tokio::test(start_paused = true)]
 async fn an_edge_that_only_waits_for_decisions_leaves_an_upstream_that_is_gone() {
-    let (log, links) = linked(&[1, 1]);
-    log.keep_current();
-    log.current().await;
-    links[0].replace(None);
-    sleep(ms(5_000)).await;
-    assert_eq!((log.link.up(), log.is_current()), (Some(1), true));
+    for is_silent in [false, true] {
+        let (log, links) = linked(&[1, 1]);
+        log.keep_current();
+        log.current().await;
+        match is_silent {
+            true => links[0].set_weather(delayed(60_000)),
+            false => links[0].replace(None),
+        }
+        sleep(ms(9_000)).await;
+        assert_eq!(
+            (log.link.up(), log.is_current()),
+            (Some(1), true),
+            "{is_silent}"
+        );
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -43,6 +60,12 @@ async fn revocations_are_asked_of_others_while_the_upstream_is_cut_off() {
     upstream.is_cut_off.store(true, Ordering::Relaxed);
     let list = timeout(ms(2_000), log.revocations(0)).await;
     assert!(list.expect("in time").cover(Some("t1"), None, 9));
+    sleep(limits::CURRENT_FOR).await;
+    assert!(!log.is_current(), "only its upstream makes it so");
+
+    links[0].replace(Some(revoking(1, &["t1", "t2"])));
+    log.current().await;
+    assert!(log.revocations(0).await.cover(Some("t2"), None, 9));
 }
 
 #[tokio::test(start_paused = true)]
@@ -70,11 +93,7 @@ async fn short_deadlines_make_an_edge_leave_only_an_upstream_that_is_silent() {
         let (log, links) = linked(&[1, 1]);
         log.formed().await;
         sleep(ms(100)).await;
-        links[0].set_weather(conformance::Weather {
-            delay_min: ms(delay),
-            delay_max: ms(delay),
-            ..Default::default()
-        });
+        links[0].set_weather(delayed(delay));
         let has_failed = match publishes {
             true => log.submit(SHARD, tick(), ms(10)).await.is_err(),
             false => log.barrier(SHARD, ms(10)).await.is_err(),
