@@ -299,8 +299,12 @@ impl Group {
 
     /// Whether this node has led or heard a leader lately, and so expects to hear of the next one as soon as there is one.
     pub(crate) fn hears_of_leaders(&self) -> bool {
+        self.had_leader_within(limits::LEADER_SILENT_MAX)
+    }
+
+    /// Whether this node has led or heard a leader as `lately` as that.
+    pub(crate) fn had_leader_within(&self, lately: Duration) -> bool {
         let led_until = self.leadership.heard().led_until;
-        let lately = limits::LEADER_SILENT_MAX;
         self.silence_of_leaders() < lately
             || self.is_led_by(self.ground.me)
             || led_until.is_some_and(|until| self.clock().monotonic() < until + lately)
