@@ -248,9 +248,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
         }
     }
 
-    /// While the hook is asked again its last answer counts, but not beyond the end of the token.
+    /// While the hook is asked again its last answer counts, but not beyond the end of the token. One that is still being judged
+    /// says nothing of that.
     fn may_read(&self) -> bool {
-        self.readings.are_settled() || self.front.access().may_go_on(&self.who.caller).is_ok()
+        let is_good = || self.front.access().may_go_on(&self.who.caller).is_ok();
+        self.readings.are_settled() || (!self.opening.is_judging() && is_good())
     }
 
     /// Whether it only reads, and only what others read too. Asked once, until something happens.

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use halley_auth::{Access, AuthConfig, KeySet, Keyring, Slot, Template, Templates};
 use halley_env::Env;
 use halley_http::HttpConfig;
-use halley_shard::Settings;
+use halley_log::Publisher;
+use halley_shard::{ChannelName, Content, Publication, Settings};
 use serde_json::json;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -15,7 +16,7 @@ use tokio::{
 
 use crate::{
     access::{SECRET, token},
-    harness::{HANDSHAKE, Leaping, Node, Socket, Stream},
+    harness::{HANDSHAKE, Leaping, Node, PATIENCE, Socket, Stream},
     hooks::hooked,
 };
 
@@ -216,6 +217,21 @@ async fn readers_that_are_served_together_are_given_nothing_newer_than_their_rev
     }
 }
 
+/// Two sockets in one cohort.
+async fn two_together(config: HttpConfig) -> (Node, [Socket; 2]) {
+    let node = Node::configured(HttpConfig {
+        streams_together_from: 1,
+        ..config
+    })
+    .await;
+    let path = format!("/v1/ws/a?token={}", token("anna", 600, &["subscribe /*"]));
+    let sockets = tokio::join!(Socket::open(&node, &path), Socket::open(&node, &path));
+    while node.subscriptions().await != 1 {
+        tokio::task::yield_now().await;
+    }
+    (node, sockets.into())
+}
+
 #[tokio::test]
 async fn revocations_without_a_pause_hold_up_no_other_readers() {
     let (keys, other) = (Keyring::default(), SECRET.replace("AAEC", "CAEC"));
@@ -225,17 +241,7 @@ async fn revocations_without_a_pause_hold_up_no_other_readers() {
         keys,
         ..AuthConfig::default()
     });
-    let node = Node::configured(HttpConfig {
-        streams_together_from: 1,
-        ..config
-    })
-    .await;
-    let path = format!("/v1/ws/a?token={}", token("anna", 600, &["subscribe /*"]));
-    let (mut socket, _second) =
-        tokio::join!(Socket::open(&node, &path), Socket::open(&node, &path));
-    while node.subscriptions().await != 1 {
-        tokio::task::yield_now().await;
-    }
+    let (node, [mut socket, _second]) = two_together(config).await;
     let revoking = tokio::spawn(async move {
         for secret in [other.replace("CAEC", "DAEC"), other]
             .iter()
@@ -262,6 +268,71 @@ async fn revocations_without_a_pause_hold_up_no_other_readers() {
     while told["end"].is_null() {
         assert!(told["events"].is_null(), "{told}");
         told = socket.told().await;
+    }
+}
+
+#[tokio::test]
+async fn a_revocation_counts_that_comes_while_a_cohort_looks_after_the_one_before() {
+    // One of them falls between that look and the cohort's next reading.
+    for steps in 0..8 {
+        let (keys, other) = (Keyring::default(), SECRET.replace("AAEC", "CAEC"));
+        let other = keys.add(KeySet::parse(&other).expect("a secret"));
+        let (config, key, _) = guarded_beside(AuthConfig {
+            keys,
+            ..AuthConfig::default()
+        });
+        let (node, [mut socket, _second]) = two_together(config).await;
+        let publisher = Publisher::new(Arc::clone(node.hub.log()), Env::system());
+        let publishing = tokio::spawn(async move {
+            for (key, data) in [(other, "public"), (key, "secret")] {
+                withdraw(&key);
+                let publication = Publication {
+                    channel: ChannelName::parse("/a").expect("a name"),
+                    content: Content {
+                        content_type: "text/plain".into(),
+                        data: data.into(),
+                        ..Content::default()
+                    },
+                    key: None,
+                };
+                assert!(publisher.publish(vec![publication], PATIENCE).await[0].is_ok());
+                for _ in 0..steps {
+                    tokio::spawn(async {}).await.expect("it does nothing");
+                }
+            }
+        });
+        let mut told = socket.told().await;
+        while told["end"].is_null() {
+            assert!(!told.to_string().contains("secret"), "{steps}: {told}");
+            told = socket.told().await;
+        }
+        publishing.await.expect("both are stored");
+    }
+}
+
+#[tokio::test]
+async fn a_token_that_is_being_judged_prolongs_no_right_of_the_one_before() {
+    let (hook, url) = hook().await;
+    let (config, _key, clock) = guarded_beside(hooked(url));
+    let node = Node::configured(config).await;
+    let path = format!("/v1/ws/a?token={}", token("anna", 600, &[]));
+    let (mut socket, ()) = tokio::join!(Socket::open(&node, &path), async {
+        allow(asked(&hook).await).await
+    });
+    socket.pile_up_pings(1).await;
+    clock.leap_in_calendar(61);
+    let _again = asked(&hook).await;
+    socket
+        .ask(json!({"id": 2, "token": token("anna", 6_000, &[])}))
+        .await;
+    for id in 3..6 {
+        socket.ask(json!({"id": id, "ping": {}})).await;
+        let mut told = socket.told().await;
+        while told["id"] != id {
+            assert!(told["events"].is_null(), "{told}");
+            told = socket.told().await;
+        }
+        node.publish("/a", "1").await;
     }
 }
 
