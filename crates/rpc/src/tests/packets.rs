@@ -45,6 +45,8 @@ pub(crate) struct Counting {
     fates: Mutex<VecDeque<Fate>>,
     /// Those of [`Publisher::recall`], which take none of the fates.
     refuses_questions: AtomicBool,
+    /// As over a network, others go on before the answer to a read arrives.
+    pub(crate) delays_reads: AtomicBool,
 }
 
 impl Counting {
@@ -56,6 +58,7 @@ impl Counting {
             gate: RwLock::default(),
             fates: Mutex::default(),
             refuses_questions: AtomicBool::new(false),
+            delays_reads: AtomicBool::new(false),
         })
     }
 
@@ -137,8 +140,9 @@ impl ShardLog for Counting {
     ) -> BoxFuture<'_, Result<ReadAnswer, LogError>> {
         Box::pin(async move {
             let answer = self.log.read(shard, query, at_least, deadline).await;
-            // As over a network, others go on before it arrives.
-            tokio::task::yield_now().await;
+            if self.delays_reads.load(Relaxed) {
+                tokio::task::yield_now().await;
+            }
             answer
         })
     }

@@ -57,3 +57,32 @@ async fn stop_with_a_publish_under_way(connection_age_max: Option<Duration>) {
     assert_eq!(end, (Code::Unavailable, "draining".to_owned()));
     within("the node's end", stopped).await.expect("no panic");
 }
+
+#[tokio::test]
+async fn of_a_stream_that_keeps_sending_exactly_what_is_answered_is_stored() {
+    let config = GrpcConfig {
+        grace: 10 * PATIENCE,
+        ..GrpcConfig::default()
+    };
+    let mut node = Node::with(config, Settings::default()).await;
+    let mut other = Node::over(node.log.clone(), node.log.clone(), GrpcConfig::default()).await;
+    let requests = iter(1..200_000).map(|number| first(numbered("/a", number)));
+    let mut answers = node
+        .client
+        .publish_stream(requests)
+        .await
+        .expect("opened")
+        .into_inner();
+    let (mut answer, mut answered) = (answers.message().await, 0);
+    let stopped = tokio::spawn(node.server.stop());
+    while let Ok(Some(_)) = answer {
+        (answer, answered) = (answers.message().await, answered + 1);
+    }
+    assert_eq!(refused(answer), (Code::Unavailable, "draining".to_owned()));
+    within("the node's end", stopped).await.expect("no panic");
+    assert_eq!(
+        publish(&mut other.client, "/a", "1").await.offset,
+        answered + 1
+    );
+    other.stop().await;
+}

@@ -1,6 +1,6 @@
 //! The time and the room that publishes have while they wait.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, sync::atomic::Ordering::Relaxed};
 
 use halley_env::{Clock, Env, SystemClock};
 use halley_hub::{Hub, HubConfig};
@@ -364,7 +364,8 @@ async fn a_stream_without_repeats_asks_each_shard_one_question_at_a_time() {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_channel_counts_once_for_publishes_that_come_together() {
-    let broker = Node::new(0, &[]).await.broker;
+    let Node { log, broker } = Node::new(0, &[]).await;
+    log.delays_reads.store(true, Relaxed);
     let is_stored = async |channel| {
         let (events, deadline) = (vec![publication(channel)], broker.config.deadline);
         broker
