@@ -185,7 +185,7 @@ impl Current {
             let others = (0..link.upstreams()).filter(|other| *other != upstream);
             let asking = others.map(async |other| {
                 if let Ok(told) = self.decisions(link, other, cluster).await
-                    && told.is_current
+                    && (told.is_current || self.state().number(cluster) != Revocations::NONE)
                     && told.revocations.is_some()
                     && link.cluster() == Some(cluster)
                 {

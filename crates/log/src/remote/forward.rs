@@ -139,6 +139,9 @@ impl<'a> Forwarding<'a> {
         let call =
             upstream.submit_all(self.cluster, self.shard, commands.to_vec(), patience, clock);
         let answers = call.await;
+        if answers.iter().any(Result::is_ok) {
+            self.link.note_heard();
+        }
         let failed = |error| {
             self.link.failed_within(index, &error, attempt);
             match error {

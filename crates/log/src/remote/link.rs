@@ -174,7 +174,7 @@ impl Link {
         }
     }
 
-    /// Has `index` asked at once how things stand, and left unless it answers; `false` where it is not kept to.
+    /// Has `index` asked at once how things stand, and left unless anything is heard meanwhile; `false` where it is not kept to.
     pub(super) fn suspect(&self, index: usize) -> bool {
         let mut state = self.state();
         let is_up = state.up == Some(index);
@@ -266,6 +266,7 @@ impl Link {
         let seconds = limits::STANDING_EVERY.as_secs();
         let is_new_until = self.env.clock.monotonic() + limits::STANDING_EVERY;
         loop {
+            let heard = self.state().heard;
             let asking = self.upstream(index).standing(cluster, limits::HELLO_MAX);
             tokio::select! {
                 biased;
@@ -285,7 +286,8 @@ impl Link {
                     Err(why) => {
                         debug!(upstream = self.name(index), %why, "no standing");
                         let is_suspected = std::mem::take(&mut self.state().is_suspected);
-                        if is_suspected {
+                        // On a full line this question may be late while publishes are answered.
+                        if is_suspected && self.state().heard == heard {
                             self.failed(index, &why);
                         }
                     }

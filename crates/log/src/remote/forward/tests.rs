@@ -12,7 +12,11 @@ use halley_shard::{
 };
 
 use super::*;
-use crate::{FollowEnd, RemoteLog, ShardLog as _, Upstream, UpstreamFollow, route::Minter};
+use crate::{
+    FollowEnd, RemoteLog, ShardLog as _, Upstream, UpstreamFollow,
+    remote::{Decisions, UpstreamStanding},
+    route::Minter,
+};
 
 type Answer = Result<Bytes, UpstreamError>;
 
@@ -32,9 +36,37 @@ struct Scripted {
     /// That of the last attempt.
     patience: Mutex<Option<Patience>>,
     was_left: Mutex<bool>,
+    /// Questions wait behind commands, and are not answered in time.
+    has_full_line: bool,
+}
+
+impl Scripted {
+    async fn tell<T: Default>(&self) -> Result<T, UpstreamError> {
+        match self.has_full_line {
+            true => pending().await,
+            false => Ok(T::default()),
+        }
+    }
 }
 
 impl Upstream for Scripted {
+    fn standing(
+        &self,
+        _: Cluster,
+        _: Duration,
+    ) -> BoxFuture<'_, Result<UpstreamStanding, UpstreamError>> {
+        Box::pin(self.tell())
+    }
+
+    fn decisions(
+        &self,
+        _: Cluster,
+        _: u64,
+        _: Duration,
+    ) -> BoxFuture<'_, Result<Decisions, UpstreamError>> {
+        Box::pin(self.tell())
+    }
+
     fn note_left(&self) {
         *self.was_left.lock().unwrap() = true;
     }
@@ -228,5 +260,22 @@ async fn publishes_that_find_no_leader_wait_up_to_a_bound_unless_they_may_be_sto
         let errors = results.into_iter().map(Result::unwrap_err);
         let waited: Vec<_> = errors.filter(|it| !it.is_of_the_moment()).collect();
         assert_eq!(waited, vec![error; waiting]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upstream_that_answers_publishes_is_not_left_for_late_decisions() {
+    let upstream = Arc::new(Scripted {
+        answers: Mutex::new(vec![Ok(done()); 20].into()),
+        has_full_line: true,
+        ..Scripted::default()
+    });
+    let log = RemoteLog::new(vec![upstream, Arc::new(Scripted::default())], Env::system());
+    log.keep_current();
+    let second = Duration::from_secs(1);
+    for _ in 0..20 {
+        assert_eq!(log.submit(SHARD, "a".into(), second).await, Ok(Reply::Done));
+        tokio::time::sleep(second).await;
+        assert_eq!(log.link.up(), Some(0));
     }
 }
