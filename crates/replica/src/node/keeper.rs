@@ -274,7 +274,7 @@ impl Node {
         let patience = 3 * self.ground.timing.election_max;
         loop {
             self.env.clock.sleep(limits::KEEP_EVERY).await;
-            self.stand_in(|group| !group.had_leader_within(patience));
+            self.stand_in(|group| !group.leads() && !group.had_leader_within(patience));
         }
     }
 
