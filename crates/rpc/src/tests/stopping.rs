@@ -73,10 +73,10 @@ async fn of_a_stream_that_keeps_sending_exactly_what_is_answered_is_stored() {
         .await
         .expect("opened")
         .into_inner();
-    let (mut answer, mut answered) = (answers.message().await, 0);
+    let (mut answer, mut answered) = (within("an answer", answers.message()).await, 0);
     let stopped = tokio::spawn(node.server.stop());
     while let Ok(Some(_)) = answer {
-        (answer, answered) = (answers.message().await, answered + 1);
+        (answer, answered) = (within("an answer", answers.message()).await, answered + 1);
     }
     assert_eq!(refused(answer), (Code::Unavailable, "draining".to_owned()));
     within("the node's end", stopped).await.expect("no panic");
