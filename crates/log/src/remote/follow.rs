@@ -95,7 +95,7 @@ impl RemoteFollowing {
                     bytes = open.stream.next() => bytes,
                 };
                 if bytes.is_ok() {
-                    link.note_heard();
+                    link.note_heard(open.upstream);
                 }
                 let (upstream, batch) = (open.upstream, bytes.and_then(|bytes| decode(&bytes)));
                 return batch.inspect_err(|end| self.note(upstream, end));

@@ -140,7 +140,7 @@ impl<'a> Forwarding<'a> {
             upstream.submit_all(self.cluster, self.shard, commands.to_vec(), patience, clock);
         let answers = call.await;
         if answers.iter().any(Result::is_ok) {
-            self.link.note_heard();
+            self.link.note_heard(index);
         }
         let failed = |error| {
             self.link.failed_within(index, &error, attempt);

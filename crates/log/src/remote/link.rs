@@ -43,6 +43,8 @@ struct State {
     heard: Duration,
     /// The upstream that has answered, and has not failed since.
     up: Option<usize>,
+    /// How often an upstream was heard while it was that one.
+    answers: u64,
     /// A call to that one has failed that proves nothing: the next question of how things stand decides.
     is_suspected: bool,
     /// The one that was kept to until it left in order, and how that looked; until another round of asking is over.
@@ -87,10 +89,13 @@ impl Link {
         self.state().told.clone()
     }
 
-    /// An upstream has said something.
-    pub(super) fn note_heard(&self) {
-        let now = self.env.clock.monotonic();
-        self.state().heard = now;
+    /// The upstream `index` has said something.
+    pub(super) fn note_heard(&self, index: usize) {
+        let (now, mut state) = (self.env.clock.monotonic(), self.state());
+        state.heard = now;
+        if state.up == Some(index) {
+            state.answers += 1;
+        }
     }
 
     /// Whether no upstream has answered for so long that nobody should wait for one.
@@ -174,7 +179,7 @@ impl Link {
         }
     }
 
-    /// Has `index` asked at once how things stand, and left unless anything is heard meanwhile; `false` where it is not kept to.
+    /// Has `index` asked at once how things stand, and left unless it is heard meanwhile; `false` where it is not kept to.
     pub(super) fn suspect(&self, index: usize) -> bool {
         let mut state = self.state();
         let is_up = state.up == Some(index);
@@ -266,14 +271,14 @@ impl Link {
         let seconds = limits::STANDING_EVERY.as_secs();
         let is_new_until = self.env.clock.monotonic() + limits::STANDING_EVERY;
         loop {
-            let heard = self.state().heard;
+            let answers = self.state().answers;
             let asking = self.upstream(index).standing(cluster, limits::HELLO_MAX);
             tokio::select! {
                 biased;
                 () = &mut failed => return,
                 told = self.guarded(asking, limits::HELLO_MAX) => match told {
                     Ok(told) => {
-                        self.note_heard();
+                        self.note_heard(index);
                         let (amiss, lags) = (amiss(&told), told.lag.is_some());
                         self.state().told = Some(told);
                         self.state().is_suspected = false;
@@ -287,7 +292,7 @@ impl Link {
                         debug!(upstream = self.name(index), %why, "no standing");
                         let is_suspected = std::mem::take(&mut self.state().is_suspected);
                         // On a full line this question may be late while publishes are answered.
-                        if is_suspected && self.state().heard == heard {
+                        if is_suspected && self.state().answers == answers {
                             self.failed(index, &why);
                         }
                     }

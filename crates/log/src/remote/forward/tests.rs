@@ -279,3 +279,22 @@ async fn an_upstream_that_answers_publishes_is_not_left_for_late_decisions() {
         assert_eq!(log.link.up(), Some(0));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_answers_of_another_do_not_keep_an_edge_with_a_silent_upstream() {
+    let scripted = |answer, has_full_line| {
+        Arc::new(Scripted {
+            answers: Mutex::new(vec![answer; 20].into()),
+            has_full_line,
+            ..Scripted::default()
+        }) as _
+    };
+    let silent = scripted(Err(UpstreamError::NoAnswer("silence".into())), true);
+    let log = RemoteLog::new(vec![silent, scripted(Ok(done()), false)], Env::system());
+    let short = Duration::from_millis(500);
+    for _ in 0..20 {
+        assert_eq!(log.submit(SHARD, "a".into(), short).await, Ok(Reply::Done));
+        tokio::time::sleep(short).await;
+    }
+    assert_eq!(log.link.up(), Some(1));
+}
