@@ -105,9 +105,8 @@ impl Publisher {
         self.quotas.publish(client, publications.len(), bytes)?;
         let mut refused = BTreeMap::new();
         for channel in self.new_channels(client, publications, cluster).await {
-            match self.quotas.begin_channel(client, channel) {
-                Ok(()) => self.quotas.note_known(channel),
-                Err(exceeded) => drop(refused.insert(channel, exceeded)),
+            if let Err(exceeded) = self.quotas.begin_channel(client, channel) {
+                refused.insert(channel, exceeded);
             }
         }
         Ok(refused)

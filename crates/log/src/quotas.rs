@@ -246,40 +246,41 @@ impl Quotas {
 
     /// It is there.
     pub(crate) fn note_known(&self, name: u64) {
-        let Some(inner) = &self.0 else { return };
-        let mut state = inner.state();
-        if state.known.len() >= KNOWN_MAX {
-            state.known.clear();
+        if let Some(inner) = &self.0 {
+            inner.state().note_known(name);
         }
-        state.known.insert(name);
     }
 
     /// `client` begins one more channel, unless it has paid for it before, or somebody has while it was looked for.
     pub(crate) fn begin_channel(&self, client: ClientAddress, name: u64) -> Result<(), Exceeded> {
-        let Some(inner) = self.of(client).filter(|_| !self.is_known(name)) else {
+        let Some(inner) = self.of(client) else {
             return Ok(());
         };
-        let Some(left) = inner.left_of(client, name) else {
-            return inner.pay(client, &[inner.beginning()], true);
-        };
-        if left.is_zero() {
-            return Ok(());
-        }
-        let limit = inner.config.channels_per_minute;
-        Err(Exceeded::new(client, Quota::Channels, limit, Some(left)))
+        let (mut state, now) = (inner.state(), inner.clock.monotonic());
+        match state.left_of(client, name, now) {
+            Some(Duration::ZERO) => Ok(()),
+            Some(left) => {
+                let limit = inner.config.channels_per_minute;
+                Err(Exceeded::new(client, Quota::Channels, limit, Some(left)))
+            }
+            None => state.pay(client, &[inner.beginning()], true, now),
+        }?;
+        state.note_known(name);
+        Ok(())
     }
 
     /// The same of publishes that have an order of their own: how long this one has to wait.
     pub(crate) fn wait_to_begin_channel(&self, client: ClientAddress, name: u64) -> Duration {
-        let Some(inner) = self.of(client).filter(|_| !self.is_known(name)) else {
+        let Some(inner) = self.of(client) else {
             return Duration::ZERO;
         };
-        if let Some(left) = inner.left_of(client, name) {
+        let (mut state, now) = (inner.state(), inner.clock.monotonic());
+        if let Some(left) = state.left_of(client, name, now) {
             return left;
         }
-        let over = inner.pay(client, &[inner.beginning()], false).err();
+        let over = state.pay(client, &[inner.beginning()], false, now).err();
         let wait = over.and_then(|over| over.retry_after).unwrap_or_default();
-        inner.note_begun(client, name, wait);
+        state.note_begun(client, name, wait, now);
         wait
     }
 
@@ -386,25 +387,6 @@ impl Inner {
         ]
     }
 
-    /// How long `client` has to wait with a channel that it has paid for.
-    fn left_of(&self, client: ClientAddress, name: u64) -> Option<Duration> {
-        let from = *self.state().begun.get(&(client, name))?;
-        Some(from.saturating_sub(self.clock.monotonic()))
-    }
-
-    /// `client` has paid for a channel, and may begin it after `wait`.
-    fn note_begun(&self, client: ClientAddress, name: u64, wait: Duration) {
-        let now = self.clock.monotonic();
-        let begun = &mut self.state().begun;
-        if begun.len() >= KNOWN_MAX {
-            begun.retain(|_, from| *from > now);
-        }
-        if begun.len() >= KNOWN_MAX {
-            begun.clear();
-        }
-        begun.insert((client, name), now + wait);
-    }
-
     fn give_back(&self, client: ClientAddress, prices: &[Price]) {
         let now = self.clock.monotonic();
         let mut state = self.state();
@@ -423,27 +405,7 @@ impl Inner {
         may_refuse: bool,
     ) -> Result<(), Exceeded> {
         let now = self.clock.monotonic();
-        let mut state = self.state();
-        let account = state.account(client, now);
-        let mut after = *account;
-        let mut over = Ok(());
-        for price in prices.iter().filter(|price| price.limit > 0) {
-            let paid = &mut after.paid[price.quota as usize - 2];
-            *paid = (*paid).max(now) + price.of(price.amount);
-            let left = paid.saturating_sub(now + price.at_once());
-            if !left.is_zero()
-                && over
-                    .as_ref()
-                    .err()
-                    .is_none_or(|(_, longest)| left > *longest)
-            {
-                over = Err((price, left));
-            }
-        }
-        if over.is_ok() || !may_refuse {
-            *account = after;
-        }
-        over.map_err(|(price, left)| Exceeded::new(client, price.quota, price.limit, Some(left)))
+        self.state().pay(client, prices, may_refuse, now)
     }
 }
 
@@ -473,6 +435,62 @@ impl Price {
 }
 
 impl State {
+    /// As [`Inner::pay`].
+    fn pay(
+        &mut self,
+        client: ClientAddress,
+        prices: &[Price],
+        may_refuse: bool,
+        now: Duration,
+    ) -> Result<(), Exceeded> {
+        let account = self.account(client, now);
+        let mut after = *account;
+        let mut over = Ok(());
+        for price in prices.iter().filter(|price| price.limit > 0) {
+            let paid = &mut after.paid[price.quota as usize - 2];
+            *paid = (*paid).max(now) + price.of(price.amount);
+            let left = paid.saturating_sub(now + price.at_once());
+            if !left.is_zero()
+                && over
+                    .as_ref()
+                    .err()
+                    .is_none_or(|(_, longest)| left > *longest)
+            {
+                over = Err((price, left));
+            }
+        }
+        if over.is_ok() || !may_refuse {
+            *account = after;
+        }
+        over.map_err(|(price, left)| Exceeded::new(client, price.quota, price.limit, Some(left)))
+    }
+
+    fn note_known(&mut self, name: u64) {
+        if self.known.len() >= KNOWN_MAX {
+            self.known.clear();
+        }
+        self.known.insert(name);
+    }
+
+    /// How long `client` has to wait with a channel; `None` where it has yet to pay for it.
+    fn left_of(&self, client: ClientAddress, name: u64, now: Duration) -> Option<Duration> {
+        if self.known.contains(&name) {
+            return Some(Duration::ZERO);
+        }
+        Some(self.begun.get(&(client, name))?.saturating_sub(now))
+    }
+
+    /// `client` has paid for a channel, and may begin it after `wait`.
+    fn note_begun(&mut self, client: ClientAddress, name: u64, wait: Duration, now: Duration) {
+        if self.begun.len() >= KNOWN_MAX {
+            self.begun.retain(|_, from| *from > now);
+        }
+        if self.begun.len() >= KNOWN_MAX {
+            self.begun.clear();
+        }
+        self.begun.insert((client, name), now + wait);
+    }
+
     fn note_unanswered(&mut self, number: (ProducerId, u64)) {
         if self.unanswered.len() >= UNANSWERED_MAX {
             self.unanswered.clear();

@@ -79,10 +79,22 @@ async fn a_channel_that_waits_is_begun_by_no_other_way() {
     let over = quotas.begin_channel(client(1), 8).expect_err("not yet");
     assert_eq!(over.retry_after.expect("a time").as_secs(), 30);
     quotas
-        .begin_channel(client(2), 8)
+        .begin_channel(client(2), 7)
         .expect("it is not theirs");
     tokio::time::advance(Duration::from_secs(30)).await;
     quotas.begin_channel(client(1), 8).expect("as it was told");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_channel_that_was_just_begun_costs_nothing_by_either_way() {
+    let quotas = quotas();
+    for name in 0..6 {
+        for _ in 0..2 {
+            quotas.begin_channel(client(1), name).expect("six a minute");
+        }
+        assert!(quotas.wait_to_begin_channel(client(1), name).is_zero());
+    }
+    quotas.begin_channel(client(1), 6).expect_err("seven");
 }
 
 #[tokio::test(start_paused = true)]
