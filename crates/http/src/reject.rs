@@ -91,6 +91,11 @@ impl Reject {
         .closing()
     }
 
+    /// The answer to a change whose result cannot be waited for any longer.
+    pub(crate) fn unknown_outcome() -> Self {
+        rejection_of_log(&LogError::UnknownOutcome).into()
+    }
+
     /// The refusal of a node that serves as many connections as it may.
     pub(crate) fn overloaded(limit: usize) -> Self {
         let detail = format!("all {limit} connections of this node are in use");

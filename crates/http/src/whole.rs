@@ -3,7 +3,10 @@
 //!
 //! Invariant: every handler under `/v1` calls [`who()`] first. No middleware does that: a layer allocates for every request.
 
-use std::sync::{Arc, LazyLock};
+use std::{
+    pin::pin,
+    sync::{Arc, LazyLock},
+};
 
 use axum::{
     Extension, Router,
@@ -116,10 +119,14 @@ async fn publish(Extension(front): Given, request: Request) -> Result<Answer, Re
     front.cors().check_page(&parts)?;
     check_quota(&parts)?;
     let body = body::read(&front, &parts, body).await?;
-    match below(&parts, PUBLISH) {
-        "" => endpoint::publish::json(&front, &who, &parts.headers, body).await,
-        path => endpoint::publish::single(&front, &who, &parts.headers, path, body).await,
-    }
+    let publishing = pin!(async {
+        match below(&parts, PUBLISH) {
+            "" => endpoint::publish::json(&front, &who, &parts.headers, body).await,
+            path => endpoint::publish::single(&front, &who, &parts.headers, path, body).await,
+        }
+    });
+    let answer = front.drain().in_time(publishing).await;
+    answer.ok_or_else(Reject::unknown_outcome)?
 }
 
 async fn history(Extension(front): Given, request: Request) -> Result<Answer, Reject> {
@@ -134,7 +141,9 @@ async fn forget(Extension(front): Given, request: Request) -> Result<Answer, Rej
     let (parts, _body) = request.into_parts();
     let who = who(&front, &parts, Cookies::Count)?;
     check_quota(&parts)?;
-    endpoint::channels::delete(&front, &who, below(&parts, CHANNELS)).await
+    let deleting = endpoint::channels::delete(&front, &who, below(&parts, CHANNELS));
+    let answer = front.drain().in_time(pin!(deleting)).await;
+    answer.ok_or_else(Reject::unknown_outcome)?
 }
 
 async fn file(script: Script, Extension(front): Given, request: Request) -> Result<Answer, Reject> {

@@ -1,6 +1,6 @@
 //! The news that this node goes down, as every connection and stream hears it.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::Pin, sync::Arc, time::Duration};
 
 use halley_env::{BoxFuture, Env};
 use tokio::sync::watch;
@@ -8,18 +8,26 @@ use tokio::sync::watch;
 /// How long a connection without a request is kept after the drain began, at most.
 const IDLE_TIME: Duration = Duration::from_secs(1);
 
+/// The times of a drain, on the monotonic clock.
+#[derive(Clone, Copy, Debug)]
+struct Times {
+    /// When what still waits is answered: a tenth of the time is left for the answers' way.
+    waits_until: Duration,
+    /// When the node's time is over.
+    ends: Duration,
+}
+
 /// Says it.
 #[derive(Debug)]
 pub struct DrainSwitch {
-    said: watch::Sender<Option<Duration>>,
+    said: watch::Sender<Option<Times>>,
     env: Env,
 }
 
 /// Hears it; cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Drain {
-    /// When the node's time is over, once that is known.
-    heard: watch::Receiver<Option<Duration>>,
+    heard: watch::Receiver<Option<Times>>,
     env: Env,
 }
 
@@ -35,7 +43,8 @@ impl DrainSwitch {
     /// The node goes down within `max`.
     pub fn begin(&self, max: Duration) {
         let ends = self.env.clock.monotonic().saturating_add(max);
-        self.said.send_replace(Some(ends));
+        let waits_until = ends.saturating_sub(max / 10);
+        self.said.send_replace(Some(Times { waits_until, ends }));
     }
 }
 
@@ -49,8 +58,8 @@ impl Drain {
     /// How much of its time is left to the node, once it has begun.
     #[must_use]
     pub fn left(&self) -> Option<Duration> {
-        let ends = *self.heard.borrow();
-        ends.map(|ends| ends.saturating_sub(self.env.clock.monotonic()))
+        let times = *self.heard.borrow();
+        times.map(|times| times.ends.saturating_sub(self.env.clock.monotonic()))
     }
 
     /// Completes when it begins, with the time that everything has; never if it never does.
@@ -75,6 +84,28 @@ impl Drain {
             let left = drain.left().unwrap_or_default();
             drain.env.clock.sleep(left).await;
         })
+    }
+
+    /// What `work` comes to; `None` once nine tenths of that time are over, so that its caller can still be told.
+    pub async fn in_time<F: Future>(&self, work: Pin<&mut F>) -> Option<F::Output> {
+        tokio::select! {
+            biased;
+            done = work => Some(done),
+            () = self.is_nearly_over() => None,
+        }
+    }
+
+    async fn is_nearly_over(&self) {
+        let (mut heard, clock) = (self.heard.clone(), &self.env.clock);
+        let times = heard.wait_for(Option::is_some).await.map(|times| *times);
+        match times {
+            Ok(Some(times)) => {
+                clock
+                    .sleep(times.waits_until.saturating_sub(clock.monotonic()))
+                    .await
+            }
+            _ => std::future::pending().await,
+        }
     }
 
     /// Completes when a connection without a request should be closed: after a while in which a busy client's next request

@@ -8,13 +8,16 @@ mod publish_stream;
 mod subscribe;
 mod waves;
 
-use std::time::Duration;
+use std::{
+    pin::{Pin, pin},
+    time::Duration,
+};
 
 use futures_util::stream::BoxStream;
 use halley_auth::Who;
 use halley_env::Env;
 use halley_hub::Hub;
-use halley_log::{Cluster, Publisher, ShardLog};
+use halley_log::{Cluster, LogError, Publisher, ShardLog};
 use halley_net::Drain;
 use halley_shard::{ChannelName, ClientAddress, Interest};
 use halley_wire::{Code, Rejection, request};
@@ -30,7 +33,7 @@ use crate::{
     caller::caller,
     deadline, limits,
     proto::v1::{self, broker_server},
-    status::Refuser,
+    status::{self, Refuser},
 };
 
 /// The service of one node.
@@ -106,6 +109,16 @@ impl Broker {
         })
     }
 
+    /// The answer to a call that changes something. It is given before a listener that stops cuts its connections: that would be
+    /// UNAVAILABLE, after which many clients call again by themselves.
+    async fn answer_change<T>(
+        &self,
+        change: Pin<&mut impl Future<Output = Result<T, Rejection>>>,
+    ) -> Result<Response<T>, Status> {
+        let answer = self.stopping.in_time(change).await;
+        self.answer(answer.unwrap_or_else(|| Err(status::of_log(&LogError::UnknownOutcome))))
+    }
+
     fn answer<T>(&self, answer: Result<T, Rejection>) -> Result<Response<T>, Status> {
         answer
             .map(Response::new)
@@ -148,7 +161,9 @@ impl broker_server::Broker for Broker {
     ) -> Result<Response<v1::PublishResult>, Status> {
         let deadline = self.deadline(&request);
         let who = self.who(&request)?;
-        self.answer(publish::one(self, &who, request.into_inner(), deadline).await)
+        let request = request.into_inner();
+        self.answer_change(pin!(publish::one(self, &who, request, deadline)))
+            .await
     }
 
     async fn publish_batch(
@@ -157,7 +172,9 @@ impl broker_server::Broker for Broker {
     ) -> Result<Response<v1::PublishBatchResponse>, Status> {
         let deadline = self.deadline(&request);
         let who = self.who(&request)?;
-        self.answer(publish::batch(self, &who, request.into_inner(), deadline).await)
+        let request = request.into_inner();
+        self.answer_change(pin!(publish::batch(self, &who, request, deadline)))
+            .await
     }
 
     async fn publish_stream(
@@ -212,6 +229,8 @@ impl broker_server::Broker for Broker {
     ) -> Result<Response<v1::DeleteChannelResponse>, Status> {
         let deadline = self.deadline(&request);
         let who = self.who(&request)?;
-        self.answer(publish::delete(self, &who, &request.into_inner(), deadline).await)
+        let request = request.into_inner();
+        self.answer_change(pin!(publish::delete(self, &who, &request, deadline)))
+            .await
     }
 }

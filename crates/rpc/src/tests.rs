@@ -138,6 +138,13 @@ async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
     }
 }
 
+/// Lets `time` pass at once.
+async fn leap(time: Duration) {
+    tokio::time::pause();
+    tokio::time::advance(time).await;
+    tokio::time::resume();
+}
+
 fn json(channel: &str, data: &'static str) -> v1::PublishRequest {
     v1::PublishRequest {
         channel: channel.to_owned(),

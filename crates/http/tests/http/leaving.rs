@@ -1,13 +1,15 @@
 //! What clients publish whose node goes down, or who go themselves: it is stored, as they cannot say it again.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use futures_util::{SinkExt as _, StreamExt as _};
+use futures_util::{FutureExt as _, SinkExt as _, StreamExt as _};
+use halley_env::Env;
+use halley_http::HttpConfig;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio_tungstenite::tungstenite::Message;
 
-use crate::harness::{Answer, Client, HANDSHAKE, Node, PATIENCE, Socket};
+use crate::harness::{Answer, Client, HANDSHAKE, Leaping, Node, PATIENCE, Socket};
 
 /// What no test waits for.
 const LONG: Duration = Duration::from_secs(360_000);
@@ -190,5 +192,97 @@ async fn who_is_sent_away_first_hears_what_became_of_its_publishes() {
             assert!(is_stored, "{told}");
         }
         assert_eq!(socket.closed().await, (1003, "binary".to_owned()));
+    }
+}
+
+/// A node without a leader whose time passes only by leaps, and what counts the commands that wait.
+fn leaderless() -> (Node, Arc<Leaping>, watch::Sender<bool>) {
+    let (clock, (leads, is_led)) = (Arc::new(Leaping::new()), watch::channel(false));
+    clock.stop();
+    let env = Env {
+        clock: clock.clone(),
+        ..Env::system()
+    };
+    let config = HttpConfig {
+        publish_time: LONG,
+        ..HttpConfig::default()
+    };
+    (Node::led_on(env, config, is_led), clock, leads)
+}
+
+/// Begins a drain, and lets nine tenths of its time pass.
+async fn nearly_drained(node: Node, clock: &Leaping) {
+    let address = node.address;
+    let mut drained = Box::pin(node.server.drain(Duration::from_secs(10)));
+    assert!(drained.as_mut().now_or_never().is_none());
+    tokio::spawn(drained);
+    // By this answer, those that were there have heard of it.
+    let mut late = Client::to(address).await;
+    late.send(b"GET /v1/poll/a HTTP/1.1\r\nhost: a\r\n\r\n")
+        .await;
+    assert_eq!(late.answer().await.code(), "draining");
+    clock.leap(Duration::from_secs(9));
+}
+
+#[tokio::test]
+async fn a_request_that_still_waits_when_its_node_goes_is_told_that_the_outcome_is_unknown() {
+    for (request, body) in [
+        ("POST /v1/publish/a", "1"),
+        ("POST /v1/publish", r#"[{"channel":"/a","data":1}]"#),
+        ("DELETE /v1/channels/a", ""),
+    ] {
+        let (node, clock, leads) = leaderless();
+        let (mut client, idle, length) = (node.connect().await, leads.receiver_count(), body.len());
+        let whole =
+            format!("{request} HTTP/1.1\r\nhost: a\r\ncontent-length: {length}\r\n\r\n{body}");
+        client.send(whole.as_bytes()).await;
+        let submitted = async {
+            while leads.receiver_count() == idle {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(PATIENCE, submitted)
+            .await
+            .expect("it waits for a leader");
+        nearly_drained(node, &clock).await;
+        let answer = client.answer().await;
+        assert_eq!(
+            (answer.status, &*answer.code()),
+            (504, "unknown_outcome"),
+            "{request}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_socket_that_ends_answers_the_publishes_that_it_cannot_wait_for() {
+    for (refusal, close) in [("draining", 1001), ("draining", 1003), ("overloaded", 1003)] {
+        let (node, clock, _leads) = leaderless();
+        let mut socket = three_waiting(&node, "/v1/ws").await;
+        // Its answer shows that all is read.
+        socket
+            .0
+            .feed(Message::Ping("?".into()))
+            .await
+            .expect("it is open");
+        if close == 1003 {
+            socket
+                .0
+                .feed(Message::Binary("?".into()))
+                .await
+                .expect("it is open");
+        }
+        socket.0.flush().await.expect("it is open");
+        let pong = socket.0.next().await.expect("it is open");
+        assert_eq!(pong.expect("a frame"), Message::Pong("?".into()));
+        match refusal {
+            "draining" => nearly_drained(node, &clock).await,
+            _ => clock.leap(LONG),
+        }
+        for (id, code) in (1..).zip(["unknown_outcome", refusal, refusal]) {
+            let told = socket.told().await;
+            assert!(told["id"] == id && told["error"]["code"] == code, "{told}");
+        }
+        assert_eq!(socket.closed().await.0, close);
     }
 }

@@ -1,7 +1,7 @@
 //! What publishers meet at a listener that stops.
 
 use futures_util::{
-    StreamExt as _,
+    FutureExt as _, StreamExt as _,
     stream::{iter, pending},
 };
 use tokio::net::TcpStream;
@@ -85,4 +85,45 @@ async fn of_a_stream_that_keeps_sending_exactly_what_is_answered_is_stored() {
         answered + 1
     );
     other.stop().await;
+}
+
+#[tokio::test]
+async fn a_call_that_still_waits_when_its_listener_ends_is_told_that_the_outcome_is_unknown() {
+    for call in ["publish", "batch", "delete"] {
+        let (log, grace) = (memory(Settings::default()), 10 * PATIENCE);
+        let counting = Counting::new(Arc::clone(&log));
+        let config = GrpcConfig {
+            grace,
+            ..GrpcConfig::default()
+        };
+        let node = Node::over(counting.clone(), log, config).await;
+        let (_gate, mut client) = (counting.gate.write().await, node.client.clone());
+        let answer = tokio::spawn(async move {
+            let (events, channel) = (vec![json("/a", "1")], "/a".to_owned());
+            match call {
+                "publish" => refused(client.publish(json("/a", "1")).await),
+                "batch" => refused(
+                    client
+                        .publish_batch(v1::PublishBatchRequest { events })
+                        .await,
+                ),
+                _ => refused(
+                    client
+                        .delete_channel(v1::DeleteChannelRequest { channel })
+                        .await,
+                ),
+            }
+        });
+        within("the command", counting.given.notified()).await;
+        let mut stopped = Box::pin(node.stop());
+        assert!(stopped.as_mut().now_or_never().is_none());
+        leap(grace * 9 / 10).await;
+        let answer = within("the answer", answer).await.expect("no panic");
+        assert_eq!(
+            answer,
+            (Code::DeadlineExceeded, "unknown_outcome".into()),
+            "{call}"
+        );
+        within("the node's end", stopped).await;
+    }
 }

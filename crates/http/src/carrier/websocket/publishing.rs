@@ -2,7 +2,7 @@
 //!
 //! Invariant: what waits is within its bounds.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, future::ready, sync::Arc};
 
 use halley_auth::Who;
 use halley_env::BoxFuture;
@@ -26,7 +26,8 @@ use crate::{
 pub(super) struct Publishing {
     front: Arc<Front>,
     waiting: Waiting<(Id, Who, PublishForm)>,
-    under_way: Option<BoxFuture<'static, Vec<u8>>>,
+    under_way: Option<(Id, BoxFuture<'static, Result<ResultForm, Reject>>)>,
+    has_given_up: bool,
 }
 
 impl Publishing {
@@ -35,6 +36,7 @@ impl Publishing {
             front: Arc::clone(front),
             waiting: Waiting::default(),
             under_way: None,
+            has_given_up: false,
         }
     }
 
@@ -62,39 +64,66 @@ impl Publishing {
         self.waiting.push((id, who, form), arrival)
     }
 
+    /// Waits for none any more: the outcome of the one under way is unknown, and the others are refused.
+    pub(super) fn give_up(&mut self) {
+        self.has_given_up = true;
+        if let Some((_, publishing)) = &mut self.under_way {
+            *publishing = Box::pin(ready(Err(Reject::unknown_outcome())));
+        }
+    }
+
     /// The next result, as a message; never while there is nothing to publish. One whose token has ended while it waited goes by the
     /// socket's `latest`. Cancel-safe.
     pub(super) async fn next(&mut self, latest: &Who) -> Vec<u8> {
         loop {
-            if let Some(publishing) = &mut self.under_way {
-                let result = publishing.await;
+            if let Some((id, publishing)) = &mut self.under_way {
+                let result = message(&self.front, *id, publishing.await);
                 self.under_way = None;
                 return result;
             }
             let Some(((id, mut who, form), arrival)) = self.waiting.pop() else {
                 return std::future::pending().await;
             };
+            if self.has_given_up {
+                return message(&self.front, id, Err(too_late(&self.front)));
+            }
             if !self.front.access().is_still_good(&who.caller) {
                 who = latest.clone();
             }
             let front = Arc::clone(&self.front);
-            self.under_way = Some(Box::pin(async move {
-                let rng = front.env().rng.as_ref();
-                match stored(&front, &who, form, arrival).await {
-                    Ok(mut form) => {
-                        advise_retry(form.outcome.as_mut().err(), rng);
-                        socket::published(id, &form)
-                    }
-                    Err(Reject { mut rejection, .. }) => {
-                        advise_retry([&mut rejection], rng);
-                        meters::note_limit(&rejection);
-                        let id = Some(id);
-                        socket::refused(&Refused { id, rejection })
-                    }
-                }
-            }));
+            let publishing = async move { stored(&front, &who, form, arrival).await };
+            self.under_way = Some((id, Box::pin(publishing)));
         }
     }
+}
+
+/// What a client is told of its publish.
+fn message(front: &Front, id: Id, result: Result<ResultForm, Reject>) -> Vec<u8> {
+    let rng = front.env().rng.as_ref();
+    match result {
+        Ok(mut form) => {
+            advise_retry(form.outcome.as_mut().err(), rng);
+            socket::published(id, &form)
+        }
+        Err(Reject { mut rejection, .. }) => {
+            advise_retry([&mut rejection], rng);
+            meters::note_limit(&rejection);
+            let id = Some(id);
+            socket::refused(&Refused { id, rejection })
+        }
+    }
+}
+
+/// The refusal of one whose socket ends before its turn.
+fn too_late(front: &Front) -> Reject {
+    if front.drain().begun() {
+        return Reject::draining();
+    }
+    let most = front.config().publish_time.as_secs();
+    let detail = format!(
+        "this socket ends, and the publishes before this one have used the {most} s that were left"
+    );
+    Reject::new(Code::Overloaded, detail)
 }
 
 /// Publishes one whose turn has come, unless its key may have been forgotten while it waited.

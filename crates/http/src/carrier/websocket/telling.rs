@@ -2,7 +2,7 @@
 //!
 //! Invariant: a client that takes nothing for too long is not waited for.
 
-use std::sync::Arc;
+use std::{pin::pin, sync::Arc};
 
 use bytes::Bytes;
 use halley_wire::{
@@ -87,26 +87,36 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
         Ok(sent?)
     }
 
-    /// Publishes what came whole before the end, within the time that a publish may take. What becomes of it is said for as long as
-    /// the client `hears`.
+    /// Publishes what came whole before the end, within the time that a publish may take, and refuses the rest. What becomes of each is
+    /// said for as long as the client `hears`.
     async fn finish(&mut self, mut hears: bool) {
         let front = Arc::clone(&self.front);
-        let publishing = async {
-            loop {
-                self.take_up_publishes();
-                if self.publishing.is_idle() {
-                    return;
-                }
-                let result = Some(messages::text(self.publishing.next(&self.who).await));
-                let patience = (&*front, SOCKET_LAST_WRITE_TIME);
-                let told = messages::send(&mut self.stream, result, patience);
-                hears = hears && told.await.is_ok();
-            }
-        };
+        let clock = &front.env().clock;
+        let time = pin!(clock.sleep(front.time_to_finish()));
         tokio::select! {
             biased;
-            () = publishing => {}
-            () = front.env().clock.sleep(front.time_to_finish()) => {}
+            () = self.answer_publishes(&mut hears) => return,
+            _ = front.drain().in_time(time) => {}
+        }
+        self.publishing.give_up();
+        tokio::select! {
+            biased;
+            () = self.answer_publishes(&mut hears) => {}
+            () = clock.sleep(SOCKET_LAST_WRITE_TIME) => {}
+        }
+    }
+
+    /// Completes when no publish is left.
+    async fn answer_publishes(&mut self, hears: &mut bool) {
+        loop {
+            self.take_up_publishes();
+            if self.publishing.is_idle() {
+                return;
+            }
+            let result = Some(messages::text(self.publishing.next(&self.who).await));
+            let patience = (&*self.front, SOCKET_LAST_WRITE_TIME);
+            let told = messages::send(&mut self.stream, result, patience);
+            *hears = *hears && told.await.is_ok();
         }
     }
 
