@@ -308,7 +308,8 @@ impl Node {
         let threads = settings.replica.as_ref().map(|_| Threads::for_grpc(env));
         let threads = threads.transpose().map_err(ComposeError::Threads)?;
         let grpc = serve_on(threads.as_ref(), of_grpc, env, |listener, env| {
-            GrpcServer::start(listener, hub.clone(), said, admin, for_back_ends, env)
+            let view = Some(Arc::clone(&view) as _);
+            GrpcServer::start_for(view, listener, hub.clone(), said, admin, for_back_ends, env)
         })?;
         let http = HttpServer::start(of_http, hub.clone(), publisher, for_browsers, env.clone());
         view.started();

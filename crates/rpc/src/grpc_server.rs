@@ -2,25 +2,23 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use futures_util::FutureExt as _;
 use halley_auth::Access;
 use halley_env::Env;
 use halley_hub::Hub;
-use halley_log::{ClusterAdmin, Publisher};
-use halley_net::{DrainSwitch, Proxies, ServerSide};
+use halley_log::{ClusterAdmin, NodeView, Publisher};
+use halley_net::{Proxies, ServerSide};
 use halley_wire::limits::Limits;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
-use tokio::net::TcpListener;
+use tokio::{net::TcpListener, sync::watch};
 use tonic::{service::Routes, transport::Server};
-use tonic_health::{
-    ServingStatus,
-    pb::health_server::HealthServer,
-    server::{HealthReporter, HealthService},
-};
+use tonic_health::pb::health_server::HealthServer;
 
 use crate::{
     broker::Broker,
     cluster::Cluster,
+    health::Health,
     limits,
     listening::{Listening, by_age},
     observe::Observe,
@@ -29,9 +27,6 @@ use crate::{
         v1::{broker_server::BrokerServer, cluster_server::ClusterServer},
     },
 };
-
-/// The services whose health is told; the empty one is the node.
-const HEALTH_OF: [&str; 3] = ["", "halley.v1.Broker", "halley.v1.Cluster"];
 
 /// Bounds of the public services.
 #[derive(Clone, Debug)]
@@ -80,8 +75,7 @@ impl Default for GrpcConfig {
 #[derive(Debug)]
 pub struct GrpcServer {
     listening: Listening,
-    health: HealthReporter,
-    stopping: DrainSwitch,
+    drains: watch::Sender<bool>,
     grace: Duration,
 }
 
@@ -99,50 +93,55 @@ impl GrpcServer {
         config: GrpcConfig,
         env: Env,
     ) -> Self {
-        let health = HealthReporter::new();
-        let grace = config.grace;
-        let (tls, most) = (config.tls.clone(), config.connections_max);
+        Self::start_for(None, listener, hub, publisher, admin, config, env)
+    }
+
+    /// As [`GrpcServer::start`]; its health is `NOT_SERVING` also while the node of `view` is not ready.
+    ///
+    /// # Panics
+    /// As there.
+    pub fn start_for(
+        view: Option<Arc<dyn NodeView>>,
+        listener: TcpListener,
+        hub: Hub,
+        publisher: Publisher,
+        admin: Option<Arc<dyn ClusterAdmin>>,
+        config: GrpcConfig,
+        env: Env,
+    ) -> Self {
+        let (drains, grace) = (watch::Sender::new(false), config.grace);
+        let (tls, served) = (config.tls.clone(), (config.connections_max, None));
         let (age_max, progress_every) = (config.connection_age_max, config.progress_every);
         let observe = Observe::new(Arc::clone(&env.clock));
         let access = config.access.clone();
         let cluster = ClusterServer::new(Cluster::new(admin, access, config.deadline, &env));
-        let (stopping, heard) = DrainSwitch::new(&env);
-        let broker = BrokerServer::new(Broker::new(hub, publisher, config, heard, env.clone()))
-            .max_decoding_message_size(limits::DECODED_BYTES_MAX);
-        let told = health.clone();
-        let name = "grpc listener";
-        let served = (most, None);
-        let routes = Routes::new(broker)
-            .add_service(cluster)
-            .add_service(HealthServer::new(HealthService::from_health_reporter(
-                told.clone(),
-            )))
-            .add_service(
-                reflection()
-                    .build_v1()
-                    .expect("built-in descriptors are readable"),
-            )
-            .add_service(
-                reflection()
-                    .build_v1alpha()
-                    .expect("built-in descriptors are readable"),
-            );
-        let listening = Listening::start(name, listener, tls, served, env, |incoming, leave| {
-            let serving = by_age(incoming, leave, age_max, move |incoming, leave, age| {
+        let (name, own) = ("grpc listener", env.clone());
+        let listening = Listening::start(name, listener, tls, served, own, |incoming, stopping| {
+            let leave = stopping.begins().map(drop).boxed();
+            let health = Health {
+                view,
+                drains: drains.subscribe(),
+                stopping: stopping.clone(),
+                clock: Arc::clone(&env.clock),
+            };
+            let broker = BrokerServer::new(Broker::new(hub, publisher, config, stopping, env))
+                .max_decoding_message_size(limits::DECODED_BYTES_MAX);
+            let readable = "built-in descriptors are readable";
+            let routes = Routes::new(broker)
+                .add_service(cluster)
+                .add_service(HealthServer::new(health))
+                .add_service(reflection().build_v1().expect(readable))
+                .add_service(reflection().build_v1alpha().expect(readable));
+            by_age(incoming, leave, age_max, move |incoming, leave, age| {
                 builder(age, progress_every)
                     .layer(observe.clone())
                     .add_routes(routes.clone())
                     .serve_with_incoming_shutdown(incoming, leave)
-            });
-            async move {
-                set_health(&told, ServingStatus::Serving).await;
-                serving.await
-            }
+            })
         });
         Self {
             listening,
-            health,
-            stopping,
+            drains,
             grace,
         }
     }
@@ -155,21 +154,14 @@ impl GrpcServer {
 
     /// Says `NOT_SERVING` from now on, and goes on serving: callers that look elsewhere have time to.
     pub async fn drain(&self) {
-        set_health(&self.health, ServingStatus::NotServing).await;
+        self.drains.send_replace(true);
     }
 
     /// Ends it: no new calls, `grace` for those that run, then connections are cut. Subscriptions end early only if
     /// the hub was drained before. Streams of publishes end once what they have read is answered.
     pub async fn stop(self) {
         self.drain().await;
-        self.stopping.begin(self.grace);
         self.listening.stop(self.grace).await;
-    }
-}
-
-async fn set_health(health: &HealthReporter, status: ServingStatus) {
-    for service in HEALTH_OF {
-        health.set_service_status(service, status).await;
     }
 }
 

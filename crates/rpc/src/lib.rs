@@ -10,6 +10,7 @@ mod cluster;
 mod deadline;
 mod dial;
 mod grpc_server;
+mod health;
 mod limits;
 mod listening;
 mod observe;

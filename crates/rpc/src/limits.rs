@@ -54,6 +54,8 @@ pub(crate) const TAKE_BYTES: usize = 256 * 1024;
 pub(crate) const TAKE_SCANNED: usize = 4_096;
 /// Events that one history answer looks at.
 pub(crate) const HISTORY_SCANNED: usize = 1_000_000;
+/// How often the node's readiness is looked at for whoever watches its health.
+pub(crate) const HEALTH_EVERY: Duration = Duration::from_secs(1);
 /// Streams of one connection.
 pub(crate) const STREAMS_MAX: u32 = 4_096;
 /// Subscribers that are woken at a time. With their connections they must be fewer than the 61 tasks after which tokio lets the next wave come.

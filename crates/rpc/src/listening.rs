@@ -7,11 +7,8 @@ mod refusal;
 
 use std::{future::Future, io, net::SocketAddr, sync::Arc, time::Duration};
 
-use futures_util::{
-    FutureExt as _,
-    stream::{self, BoxStream, StreamExt},
-};
-use halley_env::{BoxFuture, Env, Task};
+use futures_util::stream::{self, BoxStream, StreamExt};
+use halley_env::{Env, Task};
 use halley_net::{Door, Drain, DrainSwitch, Rules, ServerSide};
 use tokio::net::TcpListener;
 use tracing::warn;
@@ -37,7 +34,7 @@ pub(crate) struct Listening {
 
 impl Listening {
     /// Runs what `serve` makes of the connections of `listener`, `connections_max` at a time, edges among them as
-    /// `guests` if that is given; the second argument of `serve` completes when it should leave.
+    /// `guests` if that is given; the second argument of `serve` begins when it should leave.
     pub(crate) fn start<F, S>(
         name: &'static str,
         listener: TcpListener,
@@ -47,7 +44,7 @@ impl Listening {
         serve: F,
     ) -> Self
     where
-        F: FnOnce(Incoming, BoxFuture<'static, ()>) -> S,
+        F: FnOnce(Incoming, Drain) -> S,
         S: Future<Output = Result<(), tonic::transport::Error>> + Send + 'static,
     {
         let address = listener
@@ -57,8 +54,7 @@ impl Listening {
         let through_tls = tls.is_some();
         let door = Door::new(listener, rules(name, tls, connections_max), env.clone());
         let entering = Entering::new(door, through_tls);
-        let leave = drain.begins().map(drop).boxed();
-        let serving = serve(incoming(entering, drain, guests), leave);
+        let serving = serve(incoming(entering, drain.clone(), guests), drain);
         let task = env.spawn.spawn(
             name,
             Box::pin(async move {

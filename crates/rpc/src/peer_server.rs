@@ -84,8 +84,8 @@ impl PeerServer {
         let name = "peer listener";
         let served = (most, Some(Arc::clone(&guests)));
         let own = env.clone();
-        let listening = Listening::start(name, listener, tls, served, env, |incoming, leave| {
-            let leave = leave.shared();
+        let listening = Listening::start(name, listener, tls, served, env, |incoming, stops| {
+            let leave = stops.begins().map(drop).boxed().shared();
             let service =
                 peer_server::PeerServer::new(Peer::new(log, deadline, guests, leave.clone(), own))
                     .max_decoding_message_size(limits::PEER_MESSAGE_BYTES_MAX)

@@ -1,5 +1,8 @@
 //! The listener around the services: health, reflection, strangers, the end.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use halley_log::{Check, NodeStatus, NodeView, Role};
 use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
@@ -28,7 +31,6 @@ async fn health(node: &Node, service: &str) -> ServingStatus {
 #[tokio::test]
 async fn health_follows_the_drain() {
     let node = Node::start().await;
-    // The listener accepts before its services are told of; the first call waits for both.
     for service in ["", "halley.v1.Broker", "halley.v1.Cluster"] {
         assert_eq!(
             health(&node, service).await,
@@ -46,6 +48,53 @@ async fn health_follows_the_drain() {
     }
     publish(&mut node.client.clone(), "/a", "1").await;
     node.stop().await;
+}
+
+/// A node that is ready when a test says so.
+#[derive(Debug, Default)]
+struct Ready(AtomicBool);
+
+impl NodeView for Ready {
+    fn status(&self) -> NodeStatus {
+        let (name, ok, detail) = ("log", self.0.load(Relaxed), String::new());
+        NodeStatus {
+            node: "n1".into(),
+            role: Role::Edge,
+            draining: false,
+            checks: vec![Check { name, ok, detail }],
+            obstacle: None,
+        }
+    }
+}
+
+#[tokio::test]
+async fn health_follows_readiness_and_a_watch_ends_with_its_listener() {
+    use ServingStatus::{NotServing, Serving};
+    let (mut node, ready, env) = (Node::start().await, Arc::<Ready>::default(), Env::system());
+    let (view, hub) = (Some(ready.clone() as _), node.hub.clone());
+    let publisher = Publisher::new(node.log.clone(), env.clone());
+    let config = GrpcConfig::default();
+    node.server = GrpcServer::start_for(view, listener().await, hub, publisher, None, config, env);
+    assert_eq!(health(&node, "").await, NotServing);
+    assert_eq!(health(&node, "halley.v1.Broker").await, NotServing);
+    assert_eq!(health(&node, "halley.v1.Cluster").await, Serving);
+    let mut client = HealthClient::new(channel(&node));
+    let service = "other".to_owned();
+    let other = within("health", client.check(HealthCheckRequest { service })).await;
+    assert_eq!(other.expect_err("there is none").code(), Code::NotFound);
+
+    let watch = within("a watch", client.watch(HealthCheckRequest::default())).await;
+    let mut watch = watch.expect("opened").into_inner();
+    let mut next = async || {
+        let told = within("a change", watch.message()).await;
+        told.expect("it is not cut").map(|told| told.status())
+    };
+    assert_eq!(next().await, Some(NotServing));
+    ready.0.store(true, Relaxed);
+    assert_eq!(health(&node, "").await, Serving);
+    assert_eq!(next().await, Some(Serving));
+    node.stop().await;
+    assert_eq!([next().await, next().await], [Some(NotServing), None]);
 }
 
 /// What reflection answers to one question.
