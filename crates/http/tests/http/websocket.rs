@@ -8,9 +8,10 @@ use halley_env::Env;
 use halley_http::HttpConfig;
 use halley_shard::Settings;
 use serde_json::json;
+use tokio::{io::AsyncReadExt as _, time::timeout};
 use tokio_tungstenite::tungstenite::Message;
 
-use crate::harness::{HANDSHAKE, Leaping, Node, Socket};
+use crate::harness::{HANDSHAKE, Leaping, Node, PATIENCE, Socket};
 
 #[tokio::test]
 async fn each_subscription_has_its_own_number_and_cursor() {
@@ -514,4 +515,33 @@ async fn a_client_that_keeps_asking_still_hears_of_its_quiet_subscription() {
     while let Some(id) = socket.told().await["id"].as_u64() {
         assert_ne!(id, PINGS);
     }
+}
+
+#[tokio::test]
+async fn a_socket_stays_while_it_answers_pings_and_ends_after_three_without() {
+    let keepalive = HttpConfig::default().keepalive;
+    let (node, clock) = crate::regulars::leaping(HttpConfig::default()).await;
+    let mut socket = Socket::open(&node, "/v1/ws").await;
+    clock.stop();
+    for (pings, answers) in [(5, true), (3, false)] {
+        // All that was said before has been heard.
+        socket.pile_up_pings(1).await;
+        for _ in 0..pings {
+            clock.leap(keepalive);
+            // Past tungstenite, which would answer it.
+            let ping = timeout(PATIENCE, socket.0.get_mut().read_u16()).await;
+            assert_eq!(ping.expect("in time").expect("a frame"), 0x8900);
+            if answers {
+                socket
+                    .0
+                    .send(Message::Pong("".into()))
+                    .await
+                    .expect("it is open");
+            }
+        }
+    }
+    clock.leap(keepalive);
+    let last = timeout(PATIENCE, socket.0.next()).await.expect("in time");
+    assert!(matches!(last, Some(Ok(Message::Text(_)))), "{last:?}");
+    assert_eq!(socket.closed().await, (1013, "silent".to_owned()));
 }

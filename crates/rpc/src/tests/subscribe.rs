@@ -21,7 +21,7 @@ async fn subscribe(client: &mut Client, channels: &[&str], since: &str) -> Deliv
         .into_inner()
 }
 
-async fn next(deliveries: &mut Deliveries) -> Delivery {
+pub(super) async fn next(deliveries: &mut Deliveries) -> Delivery {
     let message = within("a delivery", deliveries.message())
         .await
         .expect("a stream");
@@ -38,7 +38,7 @@ async fn next_event(deliveries: &mut Deliveries) -> v1::Event {
     }
 }
 
-async fn opening(deliveries: &mut Deliveries) -> String {
+pub(super) async fn opening(deliveries: &mut Deliveries) -> String {
     match next(deliveries).await {
         Delivery::Progress(progress) => progress.cursor,
         other => panic!("opened with {other:?}"),
@@ -186,5 +186,40 @@ async fn what_cannot_be_subscribed_is_refused() {
         let answer = within("an answer", client.subscribe(request)).await;
         assert_eq!(refused(answer), (Code::InvalidArgument, reason.to_owned()));
     }
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_subscriber_that_pauses_holds_up_nobody_and_is_told_what_is_gone() {
+    const EVENTS: u64 = 200;
+    let mut settings = Settings::default();
+    settings.retention.events_max = 4;
+    let mut node = Node::with(GrpcConfig::default(), settings).await;
+    let mut pauses = subscribe(&mut node.client, &["/a"], "").await;
+    let mut reads = subscribe(&mut node.client, &["/a"], "").await;
+    // Together far more than HTTP/2 lets be on its way.
+    let large = v1::PublishRequest {
+        data: format!("\"{}\"", "x".repeat(60_000)).into(),
+        ..json("/a", "")
+    };
+    for offset in 1..=EVENTS {
+        let published = within("a publish", node.client.publish(large.clone())).await;
+        published.expect("stored");
+        assert_eq!(next_event(&mut reads).await.offset, offset);
+    }
+    leap(Duration::from_secs(150)).await;
+    let (mut last, mut events, mut follows_gap) = (0, 0, false);
+    while last < EVENTS {
+        match next(&mut pauses).await {
+            Delivery::Event(event) => {
+                assert_eq!(event.offset == last + 1, !follows_gap, "behind {last}");
+                (last, events, follows_gap) = (event.offset, events + 1, false);
+            }
+            Delivery::Gap(_) => follows_gap = true,
+            Delivery::Progress(_) => {}
+            Delivery::End(end) => panic!("{end:?}"),
+        }
+    }
+    assert!(events < EVENTS / 2, "{events} were kept for it");
     node.stop().await;
 }
