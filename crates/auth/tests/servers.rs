@@ -5,7 +5,7 @@ mod support;
 use std::sync::Arc;
 
 use futures_util::{FutureExt as _, future::join_all};
-use halley_auth::{AuthConfig, HookConfig, Keyring, Verb};
+use halley_auth::{AuthConfig, Ended, HookConfig, Keyring, Verb};
 use halley_log::BatchItem;
 use halley_shard::{ChannelName, Content, Interest, Publication};
 use halley_wire::{Code, request::interest};
@@ -288,4 +288,28 @@ fn asking(server: &Server) -> AuthConfig {
         hook: Some(hook),
         ..AuthConfig::default()
     }
+}
+
+#[tokio::test]
+async fn a_token_that_ends_while_the_hook_is_asked_again_ends_its_lease() {
+    let ((env, clock), (key, public)) = (machine(), pair());
+    let server = Server::start(Answer::Say(200, r#"{"allow":true,"seconds":60}"#.into())).await;
+    let config = AuthConfig {
+        keys: keyring(&public),
+        ..asking(&server)
+    };
+    let access = access(config, &env);
+    let token = key.sign(&minted(clock.now())).expect("signed");
+    let caller = access.caller(Some(&token), |_| None).expect("a good token");
+    let lease = access
+        .subscribe(&caller, &[interest("/a").expect("a name")])
+        .await;
+    let mut lease = lease.expect("allowed").expect("it has an end");
+    server.reply(Answer::Nothing);
+    clock.leap(61);
+    let mut renewing = Box::pin(lease.renew());
+    assert_eq!(renewing.as_mut().now_or_never(), None);
+    // On this one thread the question cannot give up before the lease has looked.
+    clock.leap(600);
+    assert_eq!(renewing.await, Err(Ended::Expired));
 }

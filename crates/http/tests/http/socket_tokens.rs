@@ -160,8 +160,8 @@ async fn a_poll_is_given_nothing_newer_than_a_revocation_while_the_hook_is_asked
     assert!(answer.json()["events"][0].is_null(), "{answer:?}");
 }
 
-#[tokio::test]
-async fn a_revocation_counts_while_the_hook_is_asked_again() {
+/// A socket for whose right the hook is being asked again, and that question.
+async fn asked_again() -> (Node, Socket, Slot, TcpListener, TcpStream) {
     let (hook, url) = hook().await;
     let (config, key, clock) = guarded_beside(hooked(url));
     let node = Node::configured(config).await;
@@ -172,6 +172,12 @@ async fn a_revocation_counts_while_the_hook_is_asked_again() {
     socket.pile_up_pings(1).await;
     clock.leap_in_calendar(61);
     let again = asked(&hook).await;
+    (node, socket, key, hook, again)
+}
+
+#[tokio::test]
+async fn a_revocation_counts_while_the_hook_is_asked_again() {
+    let (node, mut socket, key, _hook, again) = asked_again().await;
     withdraw(&key);
     node.publish("/a", "1").await;
     allow(again).await;
@@ -312,16 +318,7 @@ async fn a_revocation_counts_that_comes_while_a_cohort_looks_after_the_one_befor
 
 #[tokio::test]
 async fn a_token_that_is_being_judged_prolongs_no_right_of_the_one_before() {
-    let (hook, url) = hook().await;
-    let (config, _key, clock) = guarded_beside(hooked(url));
-    let node = Node::configured(config).await;
-    let path = format!("/v1/ws/a?token={}", token("anna", 600, &[]));
-    let (mut socket, ()) = tokio::join!(Socket::open(&node, &path), async {
-        allow(asked(&hook).await).await
-    });
-    socket.pile_up_pings(1).await;
-    clock.leap_in_calendar(61);
-    let _again = asked(&hook).await;
+    let (node, mut socket, _key, _hook, _again) = asked_again().await;
     socket
         .ask(json!({"id": 2, "token": token("anna", 6_000, &[])}))
         .await;

@@ -1,16 +1,20 @@
-//! Publishes about which a server of the operator's is asked.
+//! Calls about which a server of the operator's is asked.
 
-use halley_auth::{Access, AuthConfig, HookConfig, Template, Templates};
+use halley_auth::{
+    Access, AuthConfig, HookConfig, KeySet, Minted, SigningKey, Template, Templates,
+};
 use halley_shard::ChannelName;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpStream,
+};
 
 use super::*;
 
-#[tokio::test]
-async fn publishes_of_a_stream_do_not_wait_for_the_right_to_a_later_one() {
-    let server = listener().await;
+/// Anybody may publish to `/a`; `server` is asked for the rest.
+fn asking(server: &TcpListener) -> AuthConfig {
     let anybody = Template::parse("/a").expect("a channel");
-    let auth = AuthConfig {
+    AuthConfig {
         anonymous: Templates([Vec::new(), vec![anybody], Vec::new()]),
         hook: Some(HookConfig {
             url: format!("http://{}/may", server.local_addr().expect("bound")),
@@ -18,9 +22,24 @@ async fn publishes_of_a_stream_do_not_wait_for_the_right_to_a_later_one() {
             secret: None,
         }),
         ..AuthConfig::default()
-    };
+    }
+}
+
+/// The connection of the next question, once that is read.
+async fn question(server: &TcpListener) -> TcpStream {
+    let (mut asked, _) = within("a question", server.accept()).await.expect("one");
+    let mut question = Vec::new();
+    while !question.ends_with(b"\"headers\":{}}") {
+        assert_ne!(asked.read_buf(&mut question).await.expect("it is open"), 0);
+    }
+    asked
+}
+
+#[tokio::test]
+async fn publishes_of_a_stream_do_not_wait_for_the_right_to_a_later_one() {
+    let server = listener().await;
     let config = GrpcConfig {
-        access: Access::new(auth, Env::system()),
+        access: Access::new(asking(&server), Env::system()),
         ..GrpcConfig::default()
     };
     let node = Node::with(config, Settings::default()).await;
@@ -35,11 +54,7 @@ async fn publishes_of_a_stream_do_not_wait_for_the_right_to_a_later_one() {
     let mut answers = opened.expect("opened").into_inner();
 
     // It answers only once the first is stored: were that to wait for it, the node would give up on the second.
-    let (mut asked, _) = within("a question", server.accept()).await.expect("one");
-    let mut question = Vec::new();
-    while !question.ends_with(b"\"headers\":{}}") {
-        assert_ne!(asked.read_buf(&mut question).await.expect("it is open"), 0);
-    }
+    let mut asked = question(&server).await;
     let stored = async {
         while head().await == before {
             tokio::task::yield_now().await;
@@ -56,5 +71,58 @@ async fn publishes_of_a_stream_do_not_wait_for_the_right_to_a_later_one() {
         assert!(is_stored, "{number}: {outcome:?}");
     }
     drop(answers);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_subscriber_is_given_nothing_newer_than_a_revocation_while_the_hook_is_asked_again() {
+    const SECRET: &str = r#"{"kty":"oct","k":"AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8"}"#;
+    let (server, env) = (listener().await, Env::system());
+    let (auth, now) = (asking(&server), env.clock.wall_ms() / 1_000);
+    let key = auth.keys.add(KeySet::parse(SECRET).expect("a secret"));
+    let config = GrpcConfig {
+        access: Access::new(auth, env),
+        ..GrpcConfig::default()
+    };
+    let mut node = Node::with(config, Settings::default()).await;
+    let minted = Minted {
+        subject: Some("reader".into()),
+        issued: now,
+        ends: now + 600,
+        ..Minted::default()
+    };
+    let token = SigningKey::parse(SECRET)
+        .expect("a secret")
+        .sign(&minted)
+        .expect("signed");
+    let mut request = tonic::Request::new(v1::SubscribeRequest {
+        channels: vec!["/a".into()],
+        since: String::new(),
+    });
+    let bearer = format!("Bearer {token}").parse().expect("a field");
+    request.metadata_mut().insert("authorization", bearer);
+    let allowing = async {
+        // Each is over at once: one for the subscription, one for its lease.
+        let yes = b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{\"allow\":true,\"seconds\":1e-9}";
+        for _ in 0..2 {
+            question(&server)
+                .await
+                .write_all(yes)
+                .await
+                .expect("it is open");
+        }
+    };
+    let subscribing = within("a subscription", node.client.subscribe(request));
+    let (opened, ()) = tokio::join!(subscribing, allowing);
+    let mut deliveries = opened.expect("opened").into_inner();
+    subscribe::opening(&mut deliveries).await;
+    let _again = question(&server).await;
+    key.renew(KeySet::default());
+    publish(&mut node.client, "/a", "1").await;
+    match subscribe::next(&mut deliveries).await {
+        v1::subscribe_response::Delivery::End(end) => assert_eq!(end.reason, "token_revoked"),
+        other => panic!("{other:?}"),
+    }
+    drop(deliveries);
     node.stop().await;
 }
