@@ -237,7 +237,7 @@ async fn wait_for(
         if is_full || !(partial || taken.deliveries.is_empty()) {
             return Ok(taken);
         }
-        if shares && subscription.is_in_company() {
+        if shares && taken.deliveries.is_empty() && subscription.is_in_company() {
             taken.shares = true;
             return Ok(taken);
         }
