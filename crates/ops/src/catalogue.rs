@@ -190,6 +190,8 @@ pub(crate) const TABLE: &[(&str, &[Metric])] = &[
             "Starts that found a damaged disk, put it aside and began as a new node"
         "halley_replica_old_disk_total" Counter ""
             "Starts that found an old disk: this node may not vote until an operator wipes it"
+        "halley_store_log_torn_total" Counter ""
+            "Starts that dropped the newest write of the log: torn by an unclean end, or damaged"
         "halley_store_snapshots_damaged_total" Counter ""
             "Snapshots that were set aside as damaged, or could not be read later"
     }),

@@ -6,7 +6,11 @@ use std::{
     path::Path,
 };
 
-use crate::{cluster::Cluster, skip, support::until};
+use crate::{
+    cluster::Cluster,
+    skip,
+    support::{http, until},
+};
 
 /// A user that is neither this one nor root.
 const SOMEBODY: u32 = 65_534;
@@ -51,4 +55,26 @@ async fn a_directory_that_cannot_be_used_is_named() {
     let status = until("the end of the node", async || node.ended()).await;
     assert!(!status.success(), "{status}");
     node.says(&data).await;
+}
+
+#[tokio::test]
+async fn a_torn_log_is_counted() {
+    let mut cluster = Cluster::start(1, &[]).await;
+    let node = &mut cluster.nodes[0];
+    let path = node.data.join("node/log/0000000000000001.wal");
+    for is_torn in [true, false] {
+        node.stop().await;
+        if is_torn {
+            let mut bytes = std::fs::read(&path).expect("the log");
+            *bytes.last_mut().expect("it ends with zeros") = 1;
+            std::fs::write(&path, bytes).expect("it is ours");
+        }
+        node.start();
+        node.ready().await;
+        let answer = http::get(node.at.ops, "/metrics", &[])
+            .await
+            .expect("an answer");
+        let metrics = String::from_utf8_lossy(&answer.body);
+        assert_eq!(metrics.contains("halley_store_log_torn_total 1\n"), is_torn);
+    }
 }

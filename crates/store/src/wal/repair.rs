@@ -83,6 +83,7 @@ pub(super) fn make_good(
             "the newest frame of the log was torn"
         );
         segment::fill(&**newest, torn.start, torn.end)?;
+        metrics::counter!("halley_store_log_torn_total").increment(1);
     }
     if let Some((at, bytes)) = last {
         // Nothing says that it was synced. What a failed sync has left may look clean: write it again.
