@@ -158,7 +158,8 @@ impl Subscription {
     /// The next event or gap; waits for it, through reconnections, without bound once it has been open. Cancel-safe.
     ///
     /// # Errors
-    /// [`ClientError`], for good: refused, or nobody reached within the deadline before it was open.
+    /// [`ClientError`], for good: refused, or nobody reached before it was open. The deadline for that counts from the first
+    /// attempt that fails, and is looked at after each; one attempt may take 15 s.
     pub async fn next(&mut self) -> Result<Delivery, ClientError> {
         loop {
             self.fail_if_ended()?;
