@@ -29,6 +29,8 @@ const LATE: u64 = 20;
 const NOT_WAITING: u64 = 15;
 /// And those whose wait may end between two events.
 const SHORT: u64 = 70;
+/// Of a hundred that have waited in vain, those of which a copy arrives before the next request.
+const COPIED: u64 = 20;
 /// Of a hundred answers, those that do not arrive.
 const LOST: u64 = 15;
 /// Of a hundred requests of a regular client, those that go where the last one went.
@@ -66,7 +68,10 @@ pub(crate) async fn run(broker: Rc<Broker>, number: u64) -> Result<(), String> {
         } else {
             WAIT
         };
-        client.ask(wait).await?;
+        let was_in_vain = client.ask(wait).await?;
+        if was_in_vain && client.kind == Kind::Numbered && client.rng.chance(COPIED) {
+            client.let_copy_arrive().await;
+        }
         client.pause().await;
     }
     if client.kind == Kind::Numbered {
@@ -152,6 +157,24 @@ impl Client {
         self.unanswered = None;
         self.late.send(&self.broker, &self.rng, asked);
         tokio::time::sleep(self.rng.millis(0, 1_000)).await;
+    }
+
+    /// A copy of the last request arrives. Nobody reads its answer.
+    async fn let_copy_arrive(&mut self) {
+        self.requests -= 1;
+        let asked = Asked {
+            wait: WAIT,
+            holds: true,
+            ..self.next_request(WAIT)
+        };
+        (self.unanswered, self.member) = (None, None);
+        if let Some(role) = self.broker.pick(&self.rng) {
+            let answered = served(&role, None, asked).await;
+            self.broker.trace.say(
+                format_args!("the copy of request {} of a session", self.requests),
+                format_args!("asks {}: {}", role.node, outcome(answered.as_ref())),
+            );
+        }
     }
 
     /// Between two requests; nothing is kept of a node that goes meanwhile.
