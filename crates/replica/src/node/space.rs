@@ -138,7 +138,14 @@ impl Node {
     /// Bytes of a group's own log after which a snapshot is due: as many as its state has, but not few.
     fn snapshot_due(&self, id: GroupId) -> u64 {
         let shard = self.shards().iter().find(|shard| shard.group.id() == id);
-        let state = shard.map(|shard| shard.source.with(|feed| feed.shard().windows().bytes()));
+        // The estimate for keys and sessions is generous, and could keep a full disk from the snapshot that frees its log.
+        let full = self.full.load(Ordering::Acquire);
+        let state = shard.map(|shard| {
+            shard.source.with(|feed| match full {
+                true => feed.shard().windows().bytes(),
+                false => feed.shard().estimated_bytes(),
+            })
+        });
         state.unwrap_or(0).max(self.config.keeping.snapshot_bytes)
     }
 

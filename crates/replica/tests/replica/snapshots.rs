@@ -7,7 +7,7 @@ use std::{
 };
 
 use halley_env::MemoryDisk;
-use halley_shard::{Retention, Settings};
+use halley_shard::{ChannelName, Content, IdempotencyKey, Publication, Retention, Settings};
 
 use crate::{cluster::Cluster, disks::fill};
 
@@ -172,4 +172,34 @@ async fn a_snapshot_is_not_begun_until_it_fits() {
     assert_eq!(cluster.snapshots(0).len(), 1);
     assert!(disk.uncached() > before);
     cluster.assert_nobody_ended();
+}
+
+#[tokio::test(start_paused = true)]
+async fn keys_are_not_written_again_for_less_log_than_they_take() {
+    const KEYS: usize = 500;
+    const KEY_BYTES: usize = 100;
+    let mut cluster = small_state(1);
+    cluster.start(0).await;
+    cluster.served(0).await;
+    let keyed = (0..KEYS).map(|number| Publication {
+        channel: ChannelName::parse("/a").expect("a name"),
+        content: Content {
+            content_type: "text/plain".into(),
+            ..Content::default()
+        },
+        key: Some(IdempotencyKey {
+            scope: String::new(),
+            key: format!("{number:0KEY_BYTES$}"),
+        }),
+    });
+    let publisher = cluster.publisher(0);
+    let results = publisher
+        .publish(keyed.collect(), Duration::from_secs(10))
+        .await;
+    assert!(results.iter().all(Result::is_ok));
+    let (first, _) = publish_until(&cluster, 3).await;
+    // Two are there, and three more come.
+    let (last, _) = publish_until(&cluster, 5).await;
+    let logged = (last - first) as usize * EVENT_BYTES / 3;
+    assert!(logged > KEYS * KEY_BYTES, "a snapshot for {logged} bytes");
 }
