@@ -137,23 +137,15 @@ impl Node {
 
     /// Bytes of a group's own log after which a snapshot is due: as many as its state has, but not few.
     fn snapshot_due(&self, id: GroupId) -> u64 {
-        let shard = self.shards().iter().find(|shard| shard.group.id() == id);
-        // The estimate for keys and sessions is generous, and could keep a full disk from the snapshot that frees its log.
-        let full = self.full.load(Ordering::Acquire);
-        let state = shard.map(|shard| {
-            shard.source.with(|feed| match full {
-                true => feed.shard().windows().bytes(),
-                false => feed.shard().estimated_bytes(),
-            })
-        });
-        state.unwrap_or(0).max(self.config.keeping.snapshot_bytes)
+        self.snapshot_bytes(id, halley_shard::Shard::estimated_bytes)
     }
 
     /// The same, unless the disk is full and may have no room for it.
     pub(super) fn snapshot_fits(&self, id: GroupId) -> Option<u64> {
-        let due = self.snapshot_due(id);
+        // The estimate for keys and sessions is generous, and could keep a full disk from the snapshot that frees its log.
+        let events = self.snapshot_bytes(id, |shard| shard.windows().bytes());
         let full = self.full.load(Ordering::Acquire);
-        (!full || 2 * due < self.free.load(Ordering::Acquire)).then_some(due)
+        (!full || 2 * events < self.free.load(Ordering::Acquire)).then(|| self.snapshot_due(id))
     }
 
     /// The same of one that this node writes. Meta's state is small, and a snapshot that waits for room is measured at each try.
@@ -162,6 +154,13 @@ impl Node {
             true => Some(self.snapshot_due(group.id())),
             false => self.snapshot_fits(group.id()),
         }
+    }
+
+    /// A group's state by this `measure`, but not less than the least log that makes a snapshot due.
+    fn snapshot_bytes(&self, id: GroupId, measure: fn(&halley_shard::Shard) -> u64) -> u64 {
+        let shard = self.shards().iter().find(|shard| shard.group.id() == id);
+        let state = shard.map(|shard| shard.source.with(|feed| measure(feed.shard())));
+        state.unwrap_or(0).max(self.config.keeping.snapshot_bytes)
     }
 
     pub(super) async fn keep_logs(&self, asked: &mut Asked) {
