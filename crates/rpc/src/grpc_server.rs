@@ -4,21 +4,21 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::FutureExt as _;
 use halley_auth::Access;
-use halley_env::Env;
+use halley_env::{Env, Task};
 use halley_hub::Hub;
 use halley_log::{ClusterAdmin, NodeView, Publisher};
 use halley_net::{Proxies, ServerSide};
 use halley_wire::limits::Limits;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
-use tokio::{net::TcpListener, sync::watch};
+use tokio::net::TcpListener;
 use tonic::{service::Routes, transport::Server};
 use tonic_health::pb::health_server::HealthServer;
 
 use crate::{
     broker::Broker,
     cluster::Cluster,
-    health::Health,
+    health::{Health, Phase},
     limits,
     listening::{Listening, by_age},
     observe::Observe,
@@ -75,7 +75,8 @@ impl Default for GrpcConfig {
 #[derive(Debug)]
 pub struct GrpcServer {
     listening: Listening,
-    drains: watch::Sender<bool>,
+    health: Arc<Health>,
+    _looking: Task,
     grace: Duration,
 }
 
@@ -109,7 +110,9 @@ impl GrpcServer {
         config: GrpcConfig,
         env: Env,
     ) -> Self {
-        let (drains, grace) = (watch::Sender::new(false), config.grace);
+        let (health, grace) = (Arc::new(Health::new(view)), config.grace);
+        let looking = Arc::clone(&health).keep_looking(Arc::clone(&env.clock));
+        let looking = env.spawn.spawn("grpc-health", Box::pin(looking));
         let (tls, served) = (config.tls.clone(), (config.connections_max, None));
         let (age_max, progress_every) = (config.connection_age_max, config.progress_every);
         let observe = Observe::new(Arc::clone(&env.clock));
@@ -118,18 +121,12 @@ impl GrpcServer {
         let (name, own) = ("grpc listener", env.clone());
         let listening = Listening::start(name, listener, tls, served, own, |incoming, stopping| {
             let leave = stopping.begins().map(drop).boxed();
-            let health = Health {
-                view,
-                drains: drains.subscribe(),
-                stopping: stopping.clone(),
-                clock: Arc::clone(&env.clock),
-            };
             let broker = BrokerServer::new(Broker::new(hub, publisher, config, stopping, env))
                 .max_decoding_message_size(limits::DECODED_BYTES_MAX);
             let readable = "built-in descriptors are readable";
             let routes = Routes::new(broker)
                 .add_service(cluster)
-                .add_service(HealthServer::new(health))
+                .add_service(HealthServer::from_arc(Arc::clone(&health)))
                 .add_service(reflection().build_v1().expect(readable))
                 .add_service(reflection().build_v1alpha().expect(readable));
             by_age(incoming, leave, age_max, move |incoming, leave, age| {
@@ -141,7 +138,8 @@ impl GrpcServer {
         });
         Self {
             listening,
-            drains,
+            health,
+            _looking: looking,
             grace,
         }
     }
@@ -154,13 +152,13 @@ impl GrpcServer {
 
     /// Says `NOT_SERVING` from now on, and goes on serving: callers that look elsewhere have time to.
     pub async fn drain(&self) {
-        self.drains.send_replace(true);
+        self.health.enter(Phase::Draining);
     }
 
     /// Ends it: no new calls, `grace` for those that run, then connections are cut. Subscriptions end early only if
     /// the hub was drained before. Streams of publishes end once what they have read is answered.
     pub async fn stop(self) {
-        self.drain().await;
+        self.health.enter(Phase::Stopping);
         self.listening.stop(self.grace).await;
     }
 }

@@ -1,14 +1,13 @@
 //! `grpc.health.v1`: whether this node should be given work, as `/readyz` says it.
 //!
-//! Invariant: a watch ends when its listener stops, which would otherwise wait for it.
+//! Invariant: a watch costs nothing while nothing changes, and ends when its listener stops, which would otherwise wait for it.
 
 use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use halley_env::Clock;
 use halley_log::NodeView;
-use halley_net::Drain;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tonic::{Request, Response, Status};
 use tonic_health::pb::{
     HealthCheckRequest, HealthCheckResponse, health_check_response::ServingStatus, health_server,
@@ -16,58 +15,80 @@ use tonic_health::pb::{
 
 use crate::limits;
 
+/// What a node is doing; it never comes back from the last two.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Phase {
+    Ready,
+    NotReady,
+    Draining,
+    Stopping,
+}
+
 /// The service of one node.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct Health {
     /// Without it the node counts as ready.
-    pub(crate) view: Option<Arc<dyn NodeView>>,
-    pub(crate) drains: watch::Receiver<bool>,
-    /// Begins when the listener stops, which is after it `drains`.
-    pub(crate) stopping: Drain,
-    pub(crate) clock: Arc<dyn Clock>,
+    view: Option<Arc<dyn NodeView>>,
+    phase: watch::Sender<Phase>,
+    /// A watch has begun.
+    watched: Notify,
 }
 
 impl Health {
-    /// That of the service which is asked for; the empty one is the node.
-    fn of(&self, request: &Request<HealthCheckRequest>) -> Result<Self, Status> {
-        match request.get_ref().service.as_str() {
-            "" | "halley.v1.Broker" => Ok(self.clone()),
-            // Operators need it most where a node is not ready.
-            "halley.v1.Cluster" => Ok(Self {
-                view: None,
-                ..self.clone()
-            }),
-            _ => Err(Status::not_found("service not registered")),
+    pub(crate) fn new(view: Option<Arc<dyn NodeView>>) -> Self {
+        Self {
+            view,
+            phase: watch::Sender::new(Phase::Ready),
+            watched: Notify::new(),
         }
     }
 
-    fn now(&self) -> HealthCheckResponse {
-        let is_ready = self.view.as_ref().is_none_or(|view| view.status().ready());
-        let status = match is_ready && !*self.drains.borrow() {
-            true => ServingStatus::Serving,
-            false => ServingStatus::NotServing,
-        };
-        HealthCheckResponse {
-            status: status.into(),
-        }
+    /// Tells all who watch, unless that would take back a drain or a stop.
+    pub(crate) fn enter(&self, next: Phase) {
+        self.phase.send_if_modified(|phase| {
+            let may_change = next > *phase || *phase < Phase::Draining;
+            may_change && std::mem::replace(phase, next) != next
+        });
     }
 
-    /// The next that differs from what was `told`; `None` once the listener stops.
-    async fn next(&mut self, told: Option<HealthCheckResponse>) -> Option<HealthCheckResponse> {
+    /// Looks at the node now and then while anybody watches, once for all of them.
+    pub(crate) async fn keep_looking(self: Arc<Self>, clock: Arc<dyn Clock>) {
         loop {
-            let (stops, now) = (self.stopping.begun(), self.now());
-            if told != Some(now) {
-                return Some(now);
-            }
-            if stops {
-                return None;
-            }
-            tokio::select! {
-                Ok(()) = self.drains.changed() => {}
-                _ = self.stopping.begins() => {}
-                () = self.clock.sleep(limits::HEALTH_EVERY) => {}
+            self.watched.notified().await;
+            while !self.phase.is_closed() {
+                clock.sleep(limits::HEALTH_EVERY).await;
+                self.look();
             }
         }
+    }
+
+    fn look(&self) {
+        let is_ready = self.view.as_ref().is_none_or(|view| view.status().ready());
+        self.enter(if is_ready {
+            Phase::Ready
+        } else {
+            Phase::NotReady
+        });
+    }
+}
+
+/// The last phase in which a service serves; the empty one is the node.
+fn last_serving(request: &Request<HealthCheckRequest>) -> Result<Phase, Status> {
+    match request.get_ref().service.as_str() {
+        "" | "halley.v1.Broker" => Ok(Phase::Ready),
+        // Operators need it most where a node is not ready.
+        "halley.v1.Cluster" => Ok(Phase::NotReady),
+        _ => Err(Status::not_found("service not registered")),
+    }
+}
+
+fn response(serves: bool) -> HealthCheckResponse {
+    let status = match serves {
+        true => ServingStatus::Serving,
+        false => ServingStatus::NotServing,
+    };
+    HealthCheckResponse {
+        status: status.into(),
     }
 }
 
@@ -79,17 +100,22 @@ impl health_server::Health for Health {
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<HealthCheckResponse>, Status> {
-        Ok(Response::new(self.of(&request)?.now()))
+        let last = last_serving(&request)?;
+        self.look();
+        Ok(Response::new(response(*self.phase.borrow() <= last)))
     }
 
     async fn watch(
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let first = (self.of(&request)?, None);
-        let changes = stream::unfold(first, |(mut health, told)| async move {
-            let next = health.next(told).await?;
-            Some((Ok(next), (health, Some(next))))
+        let (last, phases) = (last_serving(&request)?, self.phase.subscribe());
+        self.look();
+        self.watched.notify_one();
+        let changes = stream::unfold((phases, None), move |(mut phases, told)| async move {
+            let is_news = |phase: &Phase| told != Some(*phase <= last) || *phase == Phase::Stopping;
+            let serves = *phases.wait_for(is_news).await.ok()? <= last;
+            (told != Some(serves)).then(|| (Ok(response(serves)), (phases, Some(serves))))
         });
         Ok(Response::new(changes.boxed()))
     }

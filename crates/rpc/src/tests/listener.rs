@@ -91,8 +91,13 @@ async fn health_follows_readiness_and_a_watch_ends_with_its_listener() {
     };
     assert_eq!(next().await, Some(NotServing));
     ready.0.store(true, Relaxed);
-    assert_eq!(health(&node, "").await, Serving);
     assert_eq!(next().await, Some(Serving));
+    // A check does not wait for the next look.
+    for (is_ready, status) in [(false, NotServing), (true, Serving)] {
+        ready.0.store(is_ready, Relaxed);
+        assert_eq!(health(&node, "").await, status);
+        assert_eq!(next().await, Some(status));
+    }
     node.stop().await;
     assert_eq!([next().await, next().await], [Some(NotServing), None]);
 }
