@@ -2,7 +2,7 @@
 //!
 //! Invariant: a watch costs nothing while nothing changes, and ends when its listener stops, which would otherwise wait for it.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use halley_env::Clock;
@@ -27,8 +27,8 @@ pub(crate) enum Phase {
 /// The service of one node.
 #[derive(Debug)]
 pub(crate) struct Health {
-    /// Without it the node counts as ready.
-    view: Option<Arc<dyn NodeView>>,
+    /// Without it the node counts as ready. One looks at a time, so that an older look replaces no newer one.
+    view: Mutex<Option<Arc<dyn NodeView>>>,
     phase: watch::Sender<Phase>,
     /// A watch has begun.
     watched: Notify,
@@ -37,7 +37,7 @@ pub(crate) struct Health {
 impl Health {
     pub(crate) fn new(view: Option<Arc<dyn NodeView>>) -> Self {
         Self {
-            view,
+            view: Mutex::new(view),
             phase: watch::Sender::new(Phase::Ready),
             watched: Notify::new(),
         }
@@ -63,7 +63,8 @@ impl Health {
     }
 
     fn look(&self) {
-        let is_ready = self.view.as_ref().is_none_or(|view| view.status().ready());
+        let view = self.view.lock().expect("nobody panics while looking");
+        let is_ready = view.as_ref().is_none_or(|view| view.status().ready());
         self.enter(if is_ready {
             Phase::Ready
         } else {
