@@ -15,7 +15,12 @@ use halley_store::GroupId;
 
 use super::{Node, begin::META, copying::Copying, held};
 use crate::{
-    group::Group, limits, meta::MetaCommand, raft::machine::away, room::Fill, shard::Shard,
+    group::Group,
+    limits,
+    meta::MetaCommand,
+    raft::machine::away,
+    room::{Fill, Scarce},
+    shard::Shard,
 };
 
 /// What the groups' logs were asked to let go when they were looked at last.
@@ -142,8 +147,7 @@ impl Node {
 
     /// The same, unless the disk is full and may have no room for it.
     pub(super) fn snapshot_fits(&self, id: GroupId) -> Option<u64> {
-        // The estimate for keys and sessions is generous, and could keep a full disk from the snapshot that frees its log.
-        let events = self.snapshot_bytes(id, |shard| shard.windows().bytes());
+        let events = self.due_by_events(id);
         let full = self.full.load(Ordering::Acquire);
         (!full || 2 * events < self.free.load(Ordering::Acquire)).then(|| self.snapshot_due(id))
     }
@@ -154,6 +158,12 @@ impl Node {
             true => Some(self.snapshot_due(group.id())),
             false => self.snapshot_fits(group.id()),
         }
+    }
+
+    /// As [`Node::snapshot_due`], for a full disk. The estimate for keys and sessions is generous, and could keep it from the snapshot
+    /// that frees its log.
+    fn due_by_events(&self, id: GroupId) -> u64 {
+        self.snapshot_bytes(id, |shard| shard.windows().bytes())
     }
 
     /// A group's state by this `measure`, but not less than the least log that makes a snapshot due.
@@ -176,7 +186,7 @@ impl Node {
         let late = self.groups().iter().any(is_late);
         self.ground.snapshots.hurry(full || late);
         if self.ground.brim.load(Ordering::Acquire) {
-            return;
+            return self.purge_at_the_brim(asked).await;
         }
         for shard in self.shards() {
             let id = shard.group.id();
@@ -195,6 +205,19 @@ impl Node {
         }
     }
 
+    /// A snapshot that has just fitted leaves little room until the log behind it is purged. That is itself written to the log, and may
+    /// need another segment.
+    async fn purge_at_the_brim(&self, asked: &mut Asked) {
+        let lacks_bytes = matches!(*held(&self.scarce), Some(Scarce::Bytes { .. }));
+        if !lacks_bytes || self.free.load(Ordering::Acquire) < self.config.keeping.segment_bytes {
+            return;
+        }
+        for group in self.groups() {
+            let asked = asked.upto.entry(group.id()).or_default();
+            group.keep_log(None, true, asked).await;
+        }
+    }
+
     /// Has the entries that keep old files of the log copied, or replaced by snapshots.
     async fn let_old_files_go(&self, full: bool, asked: &mut Asked) {
         let (mut groups, mut to_copy) = (self.groups(), Vec::new());
@@ -202,7 +225,11 @@ impl Node {
         for group in groups {
             let state = self.ground.wal.state(group.id());
             // Its own log alone may be as long as makes a snapshot due.
-            let own = self.snapshot_due(group.id()) / self.config.keeping.segment_bytes.max(1);
+            let due = match full {
+                true => self.due_by_events(group.id()),
+                false => self.snapshot_due(group.id()),
+            };
+            let own = due / self.config.keeping.segment_bytes.max(1);
             // Twice, since the log reaches back over two snapshots.
             if state.segments <= 2 * (limits::PINNED_SEGMENTS_MAX + own) {
                 asked.copying.forget(group.id());

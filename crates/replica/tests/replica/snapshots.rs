@@ -9,7 +9,10 @@ use std::{
 use halley_env::MemoryDisk;
 use halley_shard::{ChannelName, Content, IdempotencyKey, Publication, Retention, Settings};
 
-use crate::{cluster::Cluster, disks::fill};
+use crate::{
+    cluster::Cluster,
+    disks::{fill, segments},
+};
 
 /// Bytes of an event's data.
 const EVENT_BYTES: usize = 2_000;
@@ -174,14 +177,16 @@ async fn a_snapshot_is_not_begun_until_it_fits() {
     cluster.assert_nobody_ended();
 }
 
-#[tokio::test(start_paused = true)]
-async fn keys_are_not_written_again_for_less_log_than_they_take() {
-    const KEYS: usize = 500;
-    const KEY_BYTES: usize = 100;
-    let mut cluster = small_state(1);
+/// Keys of one batch, and the bytes of each.
+const KEYS: usize = 500;
+const KEY_BYTES: usize = 100;
+
+/// Starts a lone replica, and publishes so many batches of empty events with keys.
+async fn start_with_keys(cluster: &mut Cluster, batches: usize) {
     cluster.start(0).await;
     cluster.served(0).await;
-    let keyed = (0..KEYS).map(|number| Publication {
+    let publisher = cluster.publisher(0);
+    let mut keyed = (0..).map(|number| Publication {
         channel: ChannelName::parse("/a").expect("a name"),
         content: Content {
             content_type: "text/plain".into(),
@@ -192,14 +197,44 @@ async fn keys_are_not_written_again_for_less_log_than_they_take() {
             key: format!("{number:0KEY_BYTES$}"),
         }),
     });
-    let publisher = cluster.publisher(0);
-    let results = publisher
-        .publish(keyed.collect(), Duration::from_secs(10))
-        .await;
-    assert!(results.iter().all(Result::is_ok));
+    for _ in 0..batches {
+        let batch = keyed.by_ref().take(KEYS).collect();
+        let results = publisher.publish(batch, Duration::from_secs(10)).await;
+        assert!(results.iter().all(Result::is_ok));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn keys_are_not_written_again_for_less_log_than_they_take() {
+    let mut cluster = small_state(1);
+    start_with_keys(&mut cluster, 1).await;
     let (first, _) = publish_until(&cluster, 3).await;
     // Two are there, and three more come.
     let (last, _) = publish_until(&cluster, 5).await;
     let logged = (last - first) as usize * EVENT_BYTES / 3;
     assert!(logged > KEYS * KEY_BYTES, "a snapshot for {logged} bytes");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_disk_frees_the_log_that_was_kept_for_the_sake_of_keys() {
+    let mut cluster = small_state(1);
+    cluster.keeping.segment_bytes = 64 * 1024;
+    (cluster.disk.free_min, cluster.disk.ballast_max) = (u64::MAX, 0);
+    start_with_keys(&mut cluster, 40).await;
+    // More log than is ever copied forward.
+    for _ in 0..100 {
+        cluster.publish(0, 20_000).await;
+    }
+    let files = async || {
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        let (oldest, newest) = segments(&cluster, 0);
+        newest - oldest
+    };
+    let before = files().await;
+    // The snapshot takes more than three quarters of this.
+    fill(&cluster.places[0].disk, 3_900_000);
+    let after = files().await;
+    assert!(after < before / 2, "{before} files, then {after}");
+    cluster.publish(0, 1).await;
+    cluster.assert_nobody_ended();
 }
