@@ -221,6 +221,8 @@ impl Node {
     /// Has the entries that keep old files of the log copied, or replaced by snapshots.
     async fn let_old_files_go(&self, full: bool, asked: &mut Asked) {
         let (mut groups, mut to_copy) = (self.groups(), Vec::new());
+        // Two snapshots would each count on the same room.
+        let waits = full && groups.iter().any(|group| group.snapshot_room.is_writing());
         groups.sort_by_key(|group| asked.turn(group.id()));
         for group in groups {
             let state = self.ground.wal.state(group.id());
@@ -240,7 +242,10 @@ impl Node {
             let asked = asked.upto.entry(group.id()).or_default();
             if state.bytes <= limits::COPY_FORWARD_BYTES_MAX && !is_unreadable {
                 to_copy.push(group.id());
-            } else if self.own_snapshot_fits(&group).is_some() && !group.let_files_go(asked).await {
+            } else if !waits
+                && self.own_snapshot_fits(&group).is_some()
+                && !group.let_files_go(asked).await
+            {
                 self.move_on(&group, asked).await;
             }
             if full {

@@ -6,7 +6,7 @@ use std::{
     io,
     sync::{
         Arc, Weak,
-        atomic::{AtomicU32, Ordering},
+        atomic::{AtomicBool, AtomicU32, Ordering},
     },
 };
 
@@ -30,6 +30,7 @@ pub(crate) struct SnapshotRoom {
     for_log: u64,
     /// Tries without room since the last snapshot that was written.
     failures: AtomicU32,
+    is_writing: AtomicBool,
 }
 
 impl SnapshotRoom {
@@ -43,6 +44,11 @@ impl SnapshotRoom {
     /// Whether the last try found none.
     pub(crate) fn is_awaited(&self) -> bool {
         self.failures.load(Ordering::Relaxed) > 0
+    }
+
+    /// Whether a snapshot is being measured or written.
+    pub(crate) fn is_writing(&self) -> bool {
+        self.is_writing.load(Ordering::Relaxed)
     }
 
     /// Counts the bytes of a snapshot that may not fit into `free`, without writing them.
@@ -121,7 +127,10 @@ impl RaftSnapshotBuilder<Types> for Builder {
     async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
         let frozen = self.frozen.take();
         let frozen = frozen.ok_or_else(|| io::Error::other("a builder builds once"))?;
-        match self.write(frozen).await {
+        self.room.is_writing.store(true, Ordering::Relaxed);
+        let written = self.write(frozen).await;
+        self.room.is_writing.store(false, Ordering::Relaxed);
+        match written {
             Ok(file) => {
                 self.room.failures.store(0, Ordering::Relaxed);
                 metrics::counter!("halley_replica_snapshots_written_total").increment(1);
