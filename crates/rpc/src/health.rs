@@ -1,6 +1,7 @@
 //! `grpc.health.v1`: whether this node should be given work, as `/readyz` says it.
 //!
-//! Invariant: a watch costs nothing while nothing changes, and ends when its listener stops, which would otherwise wait for it.
+//! Invariant: all watches share one look at the node. They end when their listener stops, which would otherwise wait for them;
+//! those of tonic-health's own service do not.
 
 use std::sync::{Arc, Mutex};
 

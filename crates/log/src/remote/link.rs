@@ -43,7 +43,7 @@ struct State {
     heard: Duration,
     /// The upstream that has answered, and has not failed since.
     up: Option<usize>,
-    /// How often an upstream was heard while it was that one.
+    /// Counts the answers of whichever upstream is `up`.
     answers: u64,
     /// A call to that one has failed that proves nothing: the next question of how things stand decides.
     is_suspected: bool,
