@@ -93,6 +93,14 @@ pub struct GroupState {
     pub segments: u64,
 }
 
+impl GroupState {
+    /// Bytes that [a copy](Wal::copy_forward) of its entries takes, apart from the heads of a few frames.
+    #[must_use]
+    pub fn copy_bytes(&self) -> u64 {
+        self.bytes + (self.next - self.first) * change::OVERHEAD as u64
+    }
+}
+
 /// The log. Cheap to clone; [`Wal::close`] ends it for all.
 #[derive(Clone)]
 pub struct Wal {
@@ -326,6 +334,16 @@ impl Wal {
     #[must_use]
     pub fn state(&self, group: GroupId) -> GroupState {
         self.inner.shared.state().group_state(group)
+    }
+
+    /// Bytes that are unused in a file which the log has already: the next segment if that is ready, else the newest. Nothing
+    /// while a write waits.
+    #[must_use]
+    pub fn room(&self) -> u64 {
+        match self.awaited_write() {
+            Some(_) => 0,
+            None => self.inner.shared.unused.bytes(),
+        }
     }
 
     /// The number of the write that is waited for, if any. While the disk hangs it stays the same.

@@ -3,7 +3,10 @@
 //! Invariant: a frame is written only when everything before it is synced, so that at most the newest frame of
 //! the log can be torn; after a failure nothing is written any more.
 
-use std::{io, mem, sync::Arc};
+use std::{
+    io, mem,
+    sync::{Arc, atomic::Ordering},
+};
 
 use bytes::Bytes;
 use halley_env::{Clock, DiskFile};
@@ -58,6 +61,11 @@ struct Batch {
 }
 
 impl Tail {
+    fn tell_unused(&self, shared: &Shared) {
+        let bytes = self.length.saturating_sub(self.end.offset);
+        shared.unused.of_newest.store(bytes, Ordering::Release);
+    }
+
     /// Whether a frame of `bytes` fits, and the mark that ends a segment after it.
     fn fits(&self, bytes: usize) -> bool {
         self.end.offset + (bytes + FRAME_HEAD) as u64 <= self.length
@@ -71,6 +79,7 @@ impl Committer {
         tail: Tail,
         clock: Option<Arc<dyn Clock>>,
     ) -> Self {
+        tail.tell_unused(&shared);
         Self {
             shared,
             keeper: Some(keeper),
@@ -114,6 +123,7 @@ impl Committer {
             self.change(group, Change::Set { slot, value })?;
         }
         self.flush()?;
+        self.tail.tell_unused(&self.shared);
         self.shared.settle();
         if lot.close {
             self.close()?;

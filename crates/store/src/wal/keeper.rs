@@ -20,7 +20,7 @@ use halley_env::{Disk, DiskFile, Spawn, Worker, is_full, is_out_of_descriptors};
 
 use super::{
     segment,
-    shared::{Files, Shared},
+    shared::{Files, Shared, Unused},
 };
 use crate::removed;
 
@@ -48,6 +48,7 @@ pub(super) struct Desk {
     segment_bytes: u64,
     /// Held while a segment is being made: whoever needs it then waits for that instead of making another.
     spare: Mutex<Spare>,
+    unused: Arc<Unused>,
     remove: Mutex<VecDeque<Unneeded>>,
     /// A segment that will hardly be read.
     old: Mutex<Option<Arc<dyn DiskFile>>>,
@@ -94,6 +95,7 @@ impl Keeper {
             directory,
             segment_bytes,
             spare: Mutex::default(),
+            unused: Arc::clone(&shared.unused),
             remove: Mutex::default(),
             old: Mutex::default(),
             undone: AtomicBool::new(false),
@@ -161,6 +163,7 @@ impl Keeper {
         let length = desk.segment_bytes.max(length_min);
         let mut spare = desk.spare();
         spare.wanted = None;
+        desk.unused.of_next.store(0, Ordering::Release);
         if let Some((ready, file)) = spare.ready.take()
             && ready == number
         {
@@ -251,6 +254,9 @@ impl Desk {
         }
         let file = finish(spare, making, self.segment_bytes)?;
         spare.ready = Some((number, file));
+        self.unused
+            .of_next
+            .store(self.segment_bytes, Ordering::Release);
         Ok(())
     }
 

@@ -66,10 +66,27 @@ pub(super) struct State {
     failed: Option<io::Error>,
 }
 
+/// Bytes that the disk has given to the log, and that are not written yet.
+#[derive(Debug, Default)]
+pub(super) struct Unused {
+    pub(super) of_newest: AtomicU64,
+    /// Nothing until the next segment is ready.
+    pub(super) of_next: AtomicU64,
+}
+
+impl Unused {
+    /// Not their sum: an entry lies in one segment.
+    pub(super) fn bytes(&self) -> u64 {
+        let of_next = self.of_next.load(Ordering::Acquire);
+        of_next.max(self.of_newest.load(Ordering::Acquire))
+    }
+}
+
 /// The state under its lock, and who is told of a failure.
 pub(super) struct Shared {
     state: Mutex<State>,
     progress: AtomicU64,
+    pub(super) unused: Arc<Unused>,
     cache_bytes: usize,
     failed: Box<dyn Fn(&io::Error) + Send + Sync>,
 }
@@ -110,6 +127,7 @@ impl Shared {
         Self {
             state: Mutex::new(state),
             progress: AtomicU64::new(0),
+            unused: Arc::default(),
             cache_bytes,
             failed,
         }

@@ -111,6 +111,27 @@ async fn a_full_disk_fails_only_who_needs_a_segment() {
 }
 
 #[tokio::test]
+async fn the_room_that_the_log_tells_needs_nothing_of_the_disk() {
+    const SEGMENT: u64 = 64 * 1024;
+    for written in (0..160).step_by(7) {
+        let (disk, place) = Place::memory(SEGMENT);
+        let wal = place.open_with(counting().1).unwrap();
+        for index in 0..written {
+            put(&wal, A, index..index + 1, 900).await;
+        }
+        tokio::task::yield_now().await;
+        assert!(wal.room() > SEGMENT / 5, "{written}: {}", wal.room());
+        disk.fill(0);
+        let mut next = written;
+        while wal.room() > 1_200 {
+            put(&wal, A, next..next + 1, 900).await;
+            next += 1;
+        }
+        assert_eq!(all(&wal, A), entries(A, 0..next, 900));
+    }
+}
+
+#[tokio::test]
 async fn space_that_comes_back_in_time_is_used() {
     let (disk, place) = Place::memory(64 * 1024);
     disk.set_capacity(100 * 1024);
