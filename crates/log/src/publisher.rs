@@ -38,6 +38,7 @@ pub struct Publisher {
     quotas: Quotas,
     /// Publishes that were stored, and how long each took: asked for by name they would cost each of them more.
     stored: Counter,
+    abandoned: Counter,
     took: Histogram,
 }
 
@@ -77,6 +78,7 @@ impl Publisher {
             minter: Arc::new(Minter::new()),
             quotas: Quotas::default(),
             stored: counter!("halley_publish_total", "result" => "ok"),
+            abandoned: counter!("halley_publish_total", "result" => "abandoned"),
             took: histogram!("halley_publish_duration_seconds"),
         }
     }
@@ -215,7 +217,9 @@ impl Publisher {
             });
             results.collect()
         };
+        let unanswered = self.unanswered(count);
         let results = publishing.await;
+        unanswered.answer();
         let took = self.env.clock.monotonic().saturating_sub(start);
         self.took.record(took.as_secs_f64());
         results.iter().for_each(|result| self.count(result));
@@ -340,10 +344,35 @@ impl Publisher {
         }
     }
 
+    fn unanswered(&self, count: usize) -> Unanswered<'_> {
+        let abandoned = &self.abandoned;
+        Unanswered { count, abandoned }
+    }
+
     fn count(&self, result: &PublishResult) {
         match result {
             Ok((published, _)) if !published.duplicate => self.stored.increment(1),
             result => counter!("halley_publish_total", "result" => label(result)).increment(1),
+        }
+    }
+}
+
+/// Publications that wait for their results. They are counted as abandoned if their caller goes first.
+struct Unanswered<'a> {
+    count: usize,
+    abandoned: &'a Counter,
+}
+
+impl Unanswered<'_> {
+    fn answer(mut self) {
+        self.count = 0;
+    }
+}
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        if self.count > 0 {
+            self.abandoned.increment(self.count as u64);
         }
     }
 }

@@ -126,7 +126,9 @@ impl Publisher {
             admission.paid.fate = Fate::Unknown;
         }
         let began = self.env.clock.monotonic();
+        let unanswered = self.unanswered(admitted.len());
         let results = self.submit_admitted(&admitted, deadline).await;
+        unanswered.answer();
         let results = results.unwrap_or_else(|error| vec![Err(error.into()); admitted.len()]);
         let took = self.env.clock.monotonic().saturating_sub(began);
         self.took.record_many(took.as_secs_f64(), results.len());

@@ -1,6 +1,12 @@
 //! Retries, stamps and results of the publisher, over a scripted log and a real one.
 
-use std::{collections::VecDeque, sync::Mutex};
+use std::{
+    collections::VecDeque,
+    sync::{
+        Mutex,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
 
 use bytes::Bytes;
 use halley_env::BoxFuture;
@@ -153,6 +159,28 @@ async fn however_many_publishes_are_given_up_a_node_is_one_producer() {
     let producer = stamps[0].producer;
     assert!(stamps.iter().all(|stamp| stamp.producer == producer));
     assert!(stamps.iter().map(|stamp| stamp.sequence).eq(1..=300));
+}
+
+#[tokio::test(start_paused = true)]
+async fn publishes_whose_caller_leaves_are_counted() {
+    let abandoned = Arc::new(AtomicU64::new(0));
+    let publisher = Publisher {
+        abandoned: Counter::from_arc(Arc::clone(&abandoned)),
+        ..over(&Script::new([stored(1), stored(2)]))
+    };
+    let soon = Duration::from_millis(1);
+    for (sequence, batch, expected) in [(1, one(), 0), (2, [one(), one()].concat(), 3)] {
+        let stream = Stream {
+            producer: ProducerId([3; 16]),
+            previous: None,
+            sequence,
+        };
+        let numbered = publisher.publish_numbered(stream, one().remove(0), DEADLINE);
+        let both = async { tokio::join!(publisher.publish(batch, DEADLINE), numbered) };
+        let in_time = tokio::time::timeout(soon, both).await;
+        assert_eq!(in_time.is_ok(), expected == 0);
+        assert_eq!(abandoned.load(Relaxed), expected);
+    }
 }
 
 #[tokio::test(start_paused = true)]
