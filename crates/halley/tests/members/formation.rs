@@ -279,7 +279,27 @@ async fn a_late_node_is_waited_for_by_name() {
         let (status, why) = node.readiness().await.expect("it answers");
         assert_eq!(status, 503);
         assert!(why.contains("n3"), "{why}");
+        assert!(!is_serving(node).await);
     }
     cluster.nodes[2].start();
     one_cluster(&mut cluster).await;
+    let serving = async {
+        while !is_serving(&cluster.nodes[0]).await {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, serving)
+        .await
+        .expect("health follows readiness");
+}
+
+/// What a node's gRPC health says.
+async fn is_serving(node: &Replica) -> bool {
+    use tonic_health::pb::{
+        HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
+    };
+    let address = tonic::transport::Channel::from_shared(format!("http://{}", node.at.grpc));
+    let mut health = HealthClient::new(address.expect("an address").connect_lazy());
+    let answer = health.check(HealthCheckRequest::default()).await;
+    answer.expect("it answers").get_ref().status() == ServingStatus::Serving
 }
