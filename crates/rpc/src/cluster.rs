@@ -1,6 +1,6 @@
 //! `halley.v1.Cluster`: an operator's questions and commands. Decodes, asks the seam, encodes; decides nothing.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use halley_auth::{Access, LEEWAY, Verb};
 use halley_env::{Clock, Env};
@@ -8,6 +8,7 @@ use halley_log::{
     AdminError, ClusterAdmin, ClusterStatus, Group, Member, Progress, Standing,
     revocations::{Revocation, Revoked, SUBJECT_BYTES_MAX},
 };
+use halley_net::Drain;
 use halley_shard::Cursor;
 use halley_wire::{Code, Rejection, cursor};
 use tonic::{Request, Response, Status};
@@ -28,6 +29,7 @@ pub(crate) struct Cluster {
     longest: Duration,
     clock: Arc<dyn Clock>,
     refuser: Refuser,
+    stopping: Drain,
 }
 
 impl Cluster {
@@ -36,6 +38,7 @@ impl Cluster {
         admin: Option<Arc<dyn ClusterAdmin>>,
         access: Access,
         longest: Duration,
+        stopping: Drain,
         env: &Env,
     ) -> Self {
         let refuser = Refuser::new(Arc::clone(&env.rng));
@@ -45,6 +48,7 @@ impl Cluster {
             longest,
             clock: Arc::clone(&env.clock),
             refuser,
+            stopping,
         }
     }
 
@@ -59,6 +63,15 @@ impl Cluster {
             self.refuser
                 .status(&Rejection::new(Code::Unsupported, detail))
         })
+    }
+
+    /// What a `change` comes to before the listener ends. After a connection that is cut, some clients repeat a call by themselves.
+    async fn in_time<T>(
+        &self,
+        change: impl Future<Output = Result<T, AdminError>>,
+    ) -> Result<T, AdminError> {
+        let answer = self.stopping.in_time(pin!(change)).await;
+        answer.unwrap_or(Err(AdminError::UnknownOutcome))
     }
 
     fn answer<T, A>(
@@ -149,7 +162,7 @@ impl cluster_server::Cluster for Cluster {
         let v1::ClusterSetRequest { key, value } = request.into_inner();
         // An empty value is one: that of a list without items.
         let key = self.given("key", &key)?;
-        let set = admin.set(key, &value, deadline).await;
+        let set = self.in_time(admin.set(key, &value, deadline)).await;
         self.answer(set, |()| v1::ClusterSetResponse {})
     }
 
@@ -162,7 +175,7 @@ impl cluster_server::Cluster for Cluster {
         let asked = request.into_inner();
         let old = self.given("old_node", &asked.old_node)?;
         let new = self.given("new_node", &asked.new_node)?;
-        let replaced = admin.replace(old, new, deadline).await;
+        let replaced = self.in_time(admin.replace(old, new, deadline)).await;
         self.answer(replaced, |()| v1::ClusterReplaceResponse {})
     }
 
@@ -171,7 +184,8 @@ impl cluster_server::Cluster for Cluster {
         request: Request<v1::ClusterFinalizeRequest>,
     ) -> Result<Response<v1::ClusterFinalizeResponse>, Status> {
         let deadline = deadline::of(&request, self.longest);
-        let finalized = self.admin(&request).await?.finalize(deadline).await;
+        let admin = self.admin(&request).await?;
+        let finalized = self.in_time(admin.finalize(deadline)).await;
         self.answer(finalized, |feature_level| v1::ClusterFinalizeResponse {
             feature_level,
         })
@@ -182,7 +196,8 @@ impl cluster_server::Cluster for Cluster {
         request: Request<v1::ClusterSetTimeBackRequest>,
     ) -> Result<Response<v1::ClusterSetTimeBackResponse>, Status> {
         let deadline = deadline::of(&request, self.longest);
-        let set = self.admin(&request).await?.set_time_back(deadline).await;
+        let admin = self.admin(&request).await?;
+        let set = self.in_time(admin.set_time_back(deadline)).await;
         self.answer(set, |()| v1::ClusterSetTimeBackResponse {})
     }
 
@@ -194,7 +209,7 @@ impl cluster_server::Cluster for Cluster {
         let admin = self.admin(&request).await?;
         let revocation = self.revocation(request.into_inner());
         let revocation = revocation.map_err(|rejection| self.refuser.status(&rejection))?;
-        let revoked = admin.revoke(revocation, deadline).await;
+        let revoked = self.in_time(admin.revoke(revocation, deadline)).await;
         self.answer(revoked, |()| v1::ClusterRevokeResponse {})
     }
 }

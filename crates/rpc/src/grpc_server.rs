@@ -117,15 +117,15 @@ impl GrpcServer {
         let (age_max, progress_every) = (config.connection_age_max, config.progress_every);
         let observe = Observe::new(Arc::clone(&env.clock));
         let access = config.access.clone();
-        let cluster = ClusterServer::new(Cluster::new(admin, access, config.deadline, &env));
         let (name, own) = ("grpc listener", env.clone());
         let listening = Listening::start(name, listener, tls, served, own, |incoming, stopping| {
             let leave = stopping.begins().map(drop).boxed();
+            let cluster = Cluster::new(admin, access, config.deadline, stopping.clone(), &env);
             let broker = BrokerServer::new(Broker::new(hub, publisher, config, stopping, env))
                 .max_decoding_message_size(limits::DECODED_BYTES_MAX);
             let readable = "built-in descriptors are readable";
             let routes = Routes::new(broker)
-                .add_service(cluster)
+                .add_service(ClusterServer::new(cluster))
                 .add_service(HealthServer::from_arc(Arc::clone(&health)))
                 .add_service(reflection().build_v1().expect(readable))
                 .add_service(reflection().build_v1alpha().expect(readable));

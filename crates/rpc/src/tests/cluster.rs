@@ -2,6 +2,7 @@
 
 use std::sync::Mutex;
 
+use futures_util::FutureExt as _;
 use halley_env::BoxFuture;
 use halley_log::{AdminError, Cluster, ClusterStatus, Group, Member, Progress, Standing};
 
@@ -14,6 +15,7 @@ struct Scripted {
     status: ClusterStatus,
     told: Mutex<Vec<String>>,
     refusal: Mutex<Option<AdminError>>,
+    never_answers: bool,
 }
 
 impl Scripted {
@@ -32,6 +34,9 @@ impl Scripted {
     ) -> BoxFuture<'_, Result<T, AdminError>> {
         assert!(deadline > Duration::ZERO, "there is time left");
         self.told.lock().expect("not poisoned").push(what);
+        if self.never_answers {
+            return Box::pin(std::future::pending());
+        }
         let refusal = self.refusal.lock().expect("not poisoned").take();
         let answer = refusal.map_or(Ok(answer), Err);
         Box::pin(std::future::ready(answer))
@@ -274,4 +279,32 @@ async fn a_node_without_a_part_in_the_cluster_says_so() {
     let answer = within("a refusal", client.replace(replace("n1", "n2"))).await;
     assert_eq!(refused(answer), unsupported);
     node.stop().await;
+}
+
+#[tokio::test]
+async fn a_change_that_still_waits_when_its_listener_ends_is_told_that_the_outcome_is_unknown() {
+    let admin = Arc::new(Scripted {
+        never_answers: true,
+        ..Scripted::default()
+    });
+    let (log, grace) = (memory(Settings::default()), 10 * PATIENCE);
+    let config = GrpcConfig {
+        grace,
+        ..GrpcConfig::default()
+    };
+    let node = Node::of(log.clone(), log, Some(admin.clone()), config).await;
+    let mut client = client(&node);
+    let answer = tokio::spawn(async move { refused(client.set(set("a", "1")).await) });
+    within("the change", async {
+        while admin.told.lock().expect("not poisoned").is_empty() {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    })
+    .await;
+    let mut stopped = Box::pin(node.stop());
+    assert!(stopped.as_mut().now_or_never().is_none());
+    leap(grace * 9 / 10).await;
+    let answer = within("the answer", answer).await.expect("no panic");
+    assert_eq!(answer, (Code::DeadlineExceeded, "unknown_outcome".into()));
+    within("the node's end", stopped).await;
 }
