@@ -308,11 +308,12 @@ impl Client {
     /// program can come back then. Retried until the deadline.
     ///
     /// # Errors
-    /// [`ClientError`]; the code `refused`, with their names, while some members' programs know less.
+    /// [`ClientError`]; the code `refused`, with their names, while some members' programs know less. After `NoAnswer` or
+    /// the code `unknown_outcome` it may have been done.
     pub async fn cluster_finalize(&self) -> Result<u32, ClientError> {
         let request = v1::ClusterFinalizeRequest {};
         let call = |mut client: Cluster, request| async move { client.finalize(request).await };
-        let answer = self.shared.call_cluster(Harm::None, request, call).await?;
+        let answer = self.shared.call_cluster(Harm::Twice, request, call).await?;
         Ok(answer.feature_level)
     }
 
@@ -320,13 +321,14 @@ impl Client {
     /// until the deadline.
     ///
     /// # Errors
-    /// [`ClientError`]; the code `refused`, with the reason, while it cannot be done.
+    /// [`ClientError`]; the code `refused`, with the reason, while it cannot be done. After `NoAnswer` or
+    /// the code `unknown_outcome` it may have been done.
     pub async fn cluster_set_time_back(&self) -> Result<(), ClientError> {
         let request = v1::ClusterSetTimeBackRequest {};
         let call =
             |mut client: Cluster, request| async move { client.set_time_back(request).await };
         let v1::ClusterSetTimeBackResponse {} =
-            self.shared.call_cluster(Harm::None, request, call).await?;
+            self.shared.call_cluster(Harm::Twice, request, call).await?;
         Ok(())
     }
 
@@ -334,12 +336,13 @@ impl Client {
     /// until the deadline.
     ///
     /// # Errors
-    /// [`ClientError`]; the code `refused`, with the reason, while it cannot be done.
+    /// [`ClientError`]; the code `refused`, with the reason, while it cannot be done. After `NoAnswer` or
+    /// the code `unknown_outcome` it may have been done.
     pub async fn revoke_tokens(&self, revoked: Revoked) -> Result<(), ClientError> {
         let request = revoked.into_request();
         let call = |mut client: Cluster, request| async move { client.revoke(request).await };
         let v1::ClusterRevokeResponse {} =
-            self.shared.call_cluster(Harm::None, request, call).await?;
+            self.shared.call_cluster(Harm::Twice, request, call).await?;
         Ok(())
     }
 

@@ -181,7 +181,7 @@ pub(crate) enum Harm {
     None,
     /// Nothing while the cluster remembers the caller's key.
     OnceForgotten,
-    /// It may be done twice.
+    /// It may be done twice. Also of what cannot be undone: its caller must not take it for refused.
     Twice,
 }
 

@@ -198,3 +198,20 @@ async fn a_token_is_shown_and_revoked_ones_are_named() {
     assert!(broken.to_string().contains("the token"), "{broken}");
     assert!(!format!("{client:?}").contains("a.b.c"));
 }
+
+#[tokio::test]
+async fn a_change_that_may_have_been_made_is_not_told_as_refused() {
+    for call in ["finalize", "set time back", "revoke"] {
+        let (_node, address) = Node::start(&["unknown_outcome", "forbidden"]).await;
+        let client = client(&[address]);
+        let calling = async {
+            match call {
+                "finalize" => client.cluster_finalize().await.map(drop),
+                "set time back" => client.cluster_set_time_back().await,
+                _ => client.revoke_tokens(Revoked::All(1)).await,
+            }
+        };
+        let told = within(call, calling).await.expect_err("it is not done");
+        assert_eq!(told.code(), "unknown_outcome", "{call}");
+    }
+}
