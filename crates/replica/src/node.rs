@@ -19,6 +19,7 @@ mod levels;
 mod members;
 mod old_disk;
 mod pace;
+mod proposing;
 mod reach;
 mod retiring;
 mod routing;

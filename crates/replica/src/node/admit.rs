@@ -231,7 +231,7 @@ impl Node {
             MetaCommand::Join { node, about }
         };
         let decided = self.propose_meta(&command, limits::ASK_MAX).await;
-        let Some(MetaReply::Refused(refusal)) = decided else {
+        let Ok(MetaReply::Refused(refusal)) = decided else {
             return;
         };
         if matches!(refusal, MetaRefusal::OldIncarnation { .. }) && self.note_old() {

@@ -8,7 +8,6 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::{Arc, atomic::Ordering},
-    time::Duration,
 };
 
 use halley_env::{Disk, Env, is_full};
@@ -18,16 +17,15 @@ use halley_store::{
     Catalogue, GroupId, Noting, OpenError, Rebuilt, Snapshots, Telling, Wal, WalConfig,
 };
 
-use super::{Node, Opened, held, hints::Hints};
+use super::{Node, Opened, held};
 use crate::{
     Fatal, ReplicaConfig, StartError,
     formation::{Action, Formation, FormationRecord, Hello, Own},
     group::{Ground, Group},
     identity::{Identity, IdentityError, NodeId},
     limits,
-    meta::{Meta, MetaCommand, MetaReply},
+    meta::{Meta, MetaCommand},
     meta_machine::{MetaMachine, MetaPart},
-    question::{Ask, Say},
     raft::machine::away,
     room::DataRoom,
     shard::Shard,
@@ -487,78 +485,5 @@ impl Node {
             }
             clock.sleep(limits::ASK_AGAIN).await;
         }
-    }
-
-    /// Has a command of the cluster's own state decided, wherever its leader is.
-    ///
-    /// # Errors
-    /// `None`: nobody decided it in time, or nobody knows.
-    pub(crate) async fn propose_meta(
-        &self,
-        command: &MetaCommand,
-        deadline: Duration,
-    ) -> Option<MetaReply> {
-        self.propose_meta_within(command, deadline, limits::ASK_MAX)
-            .await
-    }
-
-    /// The same, where one node may take `patience` to answer.
-    pub(super) async fn propose_meta_within(
-        &self,
-        command: &MetaCommand,
-        deadline: Duration,
-        patience: Duration,
-    ) -> Option<MetaReply> {
-        let ends = self.env.clock.monotonic() + deadline;
-        let mut hints = Hints::default();
-        let mut turn = 0;
-        loop {
-            let left = ends.saturating_sub(self.env.clock.monotonic());
-            if left.is_zero() {
-                return None;
-            }
-            let known = self.meta().and_then(|meta| {
-                // One that led when it was replaced hears of no other leader, and takes itself for it for ever.
-                let is_out = self.is_replaced() && *meta.group.known_voters() != [self.me()];
-                let leads_nobody = is_out || self.reach.is_alone(META);
-                // Nor does an old copy hear of one, or a replaced node whose last leader is gone.
-                let is_stale = self.is_old() || self.reach.sight(META).leaderless_since.is_some();
-                let leader = meta.group.leader().filter(|_| !is_stale);
-                leader.filter(|leader| !leads_nobody || *leader != self.me())
-            });
-            let leader = hints.take().or(known).or_else(|| self.somebody(&mut turn));
-            let said = match leader {
-                Some(leader) if leader == self.me() => {
-                    // Nothing is decided where the others have another leader by now.
-                    self.within(patience, self.propose_meta_here(command.encode()))
-                        .await
-                }
-                Some(leader) => {
-                    let ask = Ask::Meta(command.encode());
-                    let patience = left.min(patience);
-                    self.asker.ask(leader, META.0, ask, patience).await.ok()
-                }
-                None => None,
-            };
-            match said {
-                Some(Say::Meta(bytes)) => return MetaReply::decode(&bytes).ok(),
-                Some(Say::Elsewhere(other)) => hints.hear(NodeId::new(other)),
-                _ => {}
-            }
-            if hints.pause() {
-                self.env.clock.sleep(limits::ASK_AGAIN.min(left)).await;
-            }
-        }
-    }
-
-    /// Nodes that answer, in turn.
-    fn somebody(&self, turn: &mut usize) -> Option<NodeId> {
-        let others: Vec<_> = self
-            .answering_nodes()
-            .into_iter()
-            .filter(|node| *node != self.me())
-            .collect();
-        *turn += 1;
-        others.get(*turn % others.len().max(1)).copied()
     }
 }

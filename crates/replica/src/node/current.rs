@@ -17,7 +17,7 @@ use halley_log::{
 use halley_shard::level;
 use tokio::sync::Notify;
 
-use super::{Node, begin::META, held};
+use super::{Node, begin::META, held, proposing};
 use crate::{
     limits,
     meta::{Meta, MetaCommand},
@@ -160,7 +160,7 @@ impl Node {
         self.state()?;
         self.needs(level::REVOCATIONS, "revoking tokens")?;
         let command = MetaCommand::Revoke(revocation);
-        let decided = self.propose_meta(&command, deadline).await;
-        self.decided(decided)
+        let decided = self.propose_meta(&command, deadline).await?;
+        proposing::decided(decided)
     }
 }

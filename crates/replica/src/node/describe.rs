@@ -14,7 +14,7 @@ use halley_log::{
 };
 use halley_shard::level;
 
-use super::{Node, begin::META, held};
+use super::{Node, begin::META, held, proposing};
 use crate::{
     group::Group,
     identity::NodeId,
@@ -244,25 +244,14 @@ impl Node {
         key: &str,
         value: &str,
         left: Duration,
-    ) -> Result<Option<MetaReply>, AdminError> {
+    ) -> Result<MetaReply, AdminError> {
         let instead_of = self.state()?.settings().clone();
         let settings = settings::change(&instead_of, key, value)?;
         let command = MetaCommand::SetSettings {
             instead_of,
             settings,
         };
-        Ok(self.propose_meta(&command, left).await)
-    }
-
-    pub(super) fn decided(&self, reply: Option<MetaReply>) -> Result<(), AdminError> {
-        match reply {
-            Some(MetaReply::Done) => Ok(()),
-            Some(MetaReply::Refused(refusal)) => Err(AdminError::Refused(refusal.to_string())),
-            None if self.meta().and_then(|meta| meta.group.leader()).is_none() => {
-                Err(AdminError::NoLeader)
-            }
-            None => Err(AdminError::UnknownOutcome),
-        }
+        self.propose_meta(&command, left).await
     }
 
     /// Whether `new` has taken the place of `old` since the node table was as `before`. Waits a moment for this node to hear of it.
@@ -332,17 +321,23 @@ impl ClusterAdmin for NodeAdmin {
         Box::pin(async move {
             let clock = &self.0.env.clock;
             let ends = clock.monotonic().saturating_add(deadline);
+            let mut was_refused = false;
             loop {
                 let left = ends.saturating_sub(clock.monotonic());
                 let decided = if shares::KEYS.contains(&key.as_str()) {
-                    self.0.set_share(&key, &value, left).await?
+                    self.0.set_share(&key, &value, left).await
                 } else {
-                    self.0.set_setting(&key, &value, left).await?
+                    self.0.set_setting(&key, &value, left).await
                 };
+                let decided = match decided {
+                    // What was refused may have been a second copy of one that was decided.
+                    Err(AdminError::NoLeader) if was_refused => Err(AdminError::UnknownOutcome),
+                    decided => decided,
+                }?;
                 // Others were decided that have not arrived here yet.
-                let again = decided == Some(MetaReply::Refused(MetaRefusal::OtherSettings));
-                if !again || left <= limits::ASK_AGAIN {
-                    return self.0.decided(decided);
+                was_refused = decided == MetaReply::Refused(MetaRefusal::OtherSettings);
+                if !was_refused || left <= limits::ASK_AGAIN {
+                    return proposing::decided(decided);
                 }
                 clock.sleep(limits::ASK_AGAIN).await;
             }
@@ -366,16 +361,14 @@ impl ClusterAdmin for NodeAdmin {
                 return Err(AdminError::Refused(why));
             }
             let command = MetaCommand::Replace { old, new };
-            let decided = self.0.propose_meta(&command, deadline).await;
+            let decided = self.0.propose_meta(&command, deadline).await?;
             // A command that was sent again is refused while the first one is carried out.
-            if matches!(
-                decided,
-                Some(MetaReply::Refused(MetaRefusal::NotAVoter { .. }))
-            ) && self.0.is_replaced_since(&state, old, new).await
+            if matches!(decided, MetaReply::Refused(MetaRefusal::NotAVoter { .. }))
+                && self.0.is_replaced_since(&state, old, new).await
             {
                 return Ok(());
             }
-            self.0.decided(decided)
+            proposing::decided(decided)
         })
     }
 

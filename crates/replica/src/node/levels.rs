@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use halley_log::{AdminError, Standing};
 use halley_shard::{Command, Shares, Time, codec, level};
 
-use super::{Node, held};
+use super::{Node, held, proposing};
 use crate::{
     group::Group,
     identity::{Identity, NodeId},
@@ -61,8 +61,8 @@ impl Node {
             level: level::KNOWN,
         };
         let left = ends.saturating_sub(clock.monotonic());
-        let decided = self.propose_meta(&command, left).await;
-        self.decided(decided).map(|()| level::KNOWN)
+        let decided = self.propose_meta(&command, left).await?;
+        proposing::decided(decided).map(|()| level::KNOWN)
     }
 
     fn still_votes(&self, retired: NodeId) -> bool {
@@ -137,7 +137,7 @@ impl Node {
         };
         if shares != instead_of {
             let command = MetaCommand::SetShares { instead_of, shares };
-            while self.propose_meta(&command, limits::ASK_MAX).await.is_none() {
+            while self.propose_meta(&command, limits::ASK_MAX).await.is_err() {
                 self.env.clock.next(limits::KEEP_EVERY).await;
             }
         }
@@ -155,13 +155,13 @@ impl Node {
         key: &str,
         value: &str,
         left: Duration,
-    ) -> Result<Option<MetaReply>, AdminError> {
+    ) -> Result<MetaReply, AdminError> {
         let state = self.state()?;
         let instead_of = *state.shares();
         let shares = halley_log::shares::change(&instead_of, key, value)?;
         self.needs(level::SHARES, &format!("`{key}`"))?;
         let command = MetaCommand::SetShares { instead_of, shares };
-        Ok(self.propose_meta(&command, left).await)
+        self.propose_meta(&command, left).await
     }
 
     /// Refuses `what` below `level`.

@@ -107,11 +107,11 @@ impl Node {
             let reply = self
                 .propose_meta_within(&confirmation, patience, patience)
                 .await;
-            if matches!(reply, Some(MetaReply::Done)) {
+            if matches!(reply, Ok(MetaReply::Done)) {
                 return true;
             }
             self.notice("settings", UNCONFIRMED);
-            if reply.is_some() {
+            if reply.is_ok() {
                 // Every try is an entry, and this one's answer will hardly change.
                 self.env.clock.sleep(limits::CONFIRM_MAX).await;
                 break;

@@ -23,4 +23,5 @@ mod snapshots;
 mod spare;
 mod stale_tables;
 mod telling;
+mod undecided;
 mod unfit;
