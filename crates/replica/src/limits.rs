@@ -49,6 +49,8 @@ pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 512 * 1024;
 pub(crate) const KEEP_BYTES: u64 = 16 * 1024 * 1024;
 /// Entries of a shard kept behind its newest snapshot for followers that lag.
 pub(crate) const KEEP_ENTRIES: u64 = 1_024;
+/// On a full disk this part of a segment is kept for purges and votes.
+pub(crate) const RESERVED_PART_OF_SEGMENT: u64 = 16;
 /// Largest tail copied forward to let an old segment go, in bytes.
 pub(crate) const COPY_FORWARD_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// Segments of the log behind the newest one that a group may pin for each of its two snapshots before its tail is copied
@@ -73,6 +75,8 @@ pub(crate) const SHARDS_DEFAULT: ShardCount =
     ShardCount::new(1).expect("one is a number of shards");
 /// Bytes of a group's own log beyond those that made a snapshot due, after which it is written in a hurry.
 pub(crate) const SNAPSHOT_LATE_BYTES: u64 = 48 * 1024 * 1024;
+/// How long a snapshot from a leader pauses at the brim before it is given up: a few looks at the disk.
+pub(crate) const BRIM_AWAITED: Duration = Duration::from_secs(1);
 /// The pause after a snapshot that found no room.
 pub(crate) const SNAPSHOT_AGAIN: Duration = Duration::from_secs(2);
 /// It doubles up to this.

@@ -21,6 +21,7 @@ mod old_disk;
 mod pace;
 mod proposing;
 mod reach;
+mod receiving;
 mod retiring;
 mod routing;
 mod settings;
@@ -59,7 +60,7 @@ use crate::{
     meta_machine::MetaPart,
     raft::Runtime,
     recent::Recent,
-    room::{DataRoom, Scarce},
+    room::{Claims, DataRoom, Scarce},
     shard::Shard,
     submit::Submitter,
     voters::Voters,
@@ -104,6 +105,9 @@ pub(crate) struct Node {
     scarce: Mutex<Option<Scarce>>,
     /// Free bytes of the disk, as last seen.
     free: AtomicU64,
+    /// With fewer the disk is at the brim, even once the ballast has gone.
+    brim_bytes: AtomicU64,
+    refused_snapshots: Mutex<receiving::Refusals>,
     /// It looks at what is due less often.
     calm: AtomicBool,
     /// It asks whether the settings that it knows are the cluster's.
@@ -182,6 +186,7 @@ impl Node {
             segment_bytes: config.keeping.segment_bytes,
             fatal,
             brim: Arc::default(),
+            claims: Claims::default(),
         };
         let ends = Self::log_ends(&ground.wal, &ground.snapshots);
         let formation = Self::formation(&config, &identity, &ground, opened.founds);
@@ -214,6 +219,8 @@ impl Node {
             relieved: AtomicBool::new(true),
             scarce: Mutex::default(),
             free: AtomicU64::new(0),
+            brim_bytes: AtomicU64::new(0),
+            refused_snapshots: Mutex::default(),
             calm: AtomicBool::new(false),
             confirming: AtomicBool::new(false),
             handing_over: AtomicBool::new(false),

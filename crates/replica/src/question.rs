@@ -210,6 +210,9 @@ pub(crate) struct LaneHead {
     /// Of entries: an answer may be left out that says the same as the one before it, or less than the next.
     #[prost(bool, tag = "7")]
     pub(crate) only_news: bool,
+    /// Of a snapshot: the length of its content. Earlier releases neither send nor read it.
+    #[prost(uint64, optional, tag = "8")]
+    pub(crate) snapshot_bytes: Option<u64>,
 }
 
 /// A command on its way to a leader.

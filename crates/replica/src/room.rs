@@ -13,8 +13,10 @@ use halley_env::{Disk, DiskLock, Space, is_full};
 
 use crate::{DiskBounds, StartError, limits::CALM_FREE_BYTES};
 
+mod claims;
 mod scarce;
 
+pub(crate) use claims::{Claim, Claims};
 pub(crate) use scarce::{Scarce, Seen};
 
 const NODE: &str = "node";
@@ -93,9 +95,14 @@ fn again(bounds: DiskBounds, total: u64, ballast: u64) -> u64 {
     least + least / 4 + ballast_size(bounds, total).saturating_sub(ballast)
 }
 
+/// Below how much nothing is taken from leaders, where `least` must be free for proposals.
+fn brim(least: u64) -> u64 {
+    least / 4
+}
+
 /// What `available` asks for, `was_full` before, where `least` must be free, and `again` to be free again.
 fn fill(available: u64, least: u64, again: u64, was_full: bool) -> Fill {
-    if available < least / 4 {
+    if available < brim(least) {
         Fill::Brim
     } else if available < least || (was_full && available < again) {
         Fill::Full
@@ -269,6 +276,7 @@ impl DataRoom {
         let mut seen = Seen {
             fill: fill(space.available, least, again, was_full),
             free: space.available,
+            brim_bytes: brim(least).saturating_sub(self.ballast),
             inodes: inodes.map(|inodes| inodes.available),
             scarce: None,
         };
@@ -287,7 +295,12 @@ impl DataRoom {
             seen.free = seen.free.min(needed);
             let brim = needed <= self.trial(space, false) / 4;
             let fill = if brim { Fill::Brim } else { Fill::Full };
-            seen.worse(fill, Scarce::Quota { space, needed });
+            let scarce = Scarce::Quota { space, needed };
+            seen.worse(fill, scarce);
+            if brim {
+                // Also where bytes are as scarce: this alone says that none of `free` may be there.
+                seen.scarce = Some(scarce);
+            }
         }
         seen
     }

@@ -15,6 +15,7 @@ use crate::{
         machine::{away, described},
         message::{self, AppendForm, AppendedForm, VoteForm},
     },
+    room::Claim,
 };
 
 impl Group {
@@ -64,9 +65,10 @@ impl Group {
         self: Arc<Self>,
         head: LaneHead,
         up: Stream,
+        claim: Claim,
     ) -> BoxStream<'static, Bytes> {
         let taking = async move {
-            match self.take_snapshot(head, up).await {
+            match self.take_snapshot(head, up, claim).await {
                 Ok(vote) => Some(message::encode(&VoteForm::from(vote))),
                 Err(error) => {
                     tracing::warn!(group = %self.name, %error, "a snapshot was not taken");
@@ -77,7 +79,22 @@ impl Group {
         stream::once(taking).filter_map(std::future::ready).boxed()
     }
 
-    async fn take_snapshot(&self, head: LaneHead, mut up: Stream) -> Result<Vote, String> {
+    /// Whether the disk is at the brim, and still so once the ballast has gone.
+    async fn stays_at_the_brim(&self) -> bool {
+        let is_at_the_brim = || self.ground.brim.load(Ordering::Acquire);
+        if !is_at_the_brim() {
+            return false;
+        }
+        self.clock().sleep(limits::BRIM_AWAITED).await;
+        is_at_the_brim()
+    }
+
+    async fn take_snapshot(
+        &self,
+        head: LaneHead,
+        mut up: Stream,
+        mut claim: Claim,
+    ) -> Result<Vote, String> {
         let (Some(vote), Some(form)) = (head.vote, head.snapshot) else {
             return Err("a snapshot without a vote or a head".into());
         };
@@ -93,7 +110,7 @@ impl Group {
             let piece = up.next().await.ok_or("the stream ended early")?;
             let piece = piece.map_err(|error| error.to_string())?;
             // What room is left is the log's.
-            if self.ground.brim.load(Ordering::Acquire) {
+            if self.stays_at_the_brim().await {
                 return Err("the disk is full".into());
             }
             if piece.is_empty() {
@@ -102,6 +119,7 @@ impl Group {
             if piece.len() > 2 * limits::SNAPSHOT_CHUNK_BYTES {
                 return Err(format!("a piece of {} bytes", piece.len()));
             }
+            claim.note_written(piece.len() as u64);
             let writing = move || writer.write(&piece).map(|()| writer);
             writer = away(spawn.as_ref(), writing)
                 .await

@@ -367,13 +367,11 @@ impl Node {
         let brim = self.ground.brim.load(Ordering::Acquire);
         match (lane, self.group(id)) {
             (Lane::Append | Lane::Snapshot, _) if brim => stream::empty().boxed(),
-            // It would fill the disk, be given up, and come again.
-            (Lane::Snapshot, _) if self.snapshot_fits(id).is_none() => stream::empty().boxed(),
             (Lane::Submit, _) => submit_lane(up, move |group, packet| {
                 self.take_submission(GroupId(group), packet)
             }),
             (Lane::Append, Some(group)) => self.watched(head.from, group.append_lane(&head, up)),
-            (Lane::Snapshot, Some(group)) => group.snapshot_lane(head, up),
+            (Lane::Snapshot, Some(group)) => self.snapshot_lane(group, head, up),
             (Lane::Append | Lane::Snapshot, None) => stream::empty().boxed(),
         }
     }

@@ -43,16 +43,17 @@ impl Copying {
         held(&self.unreadable).remove(&group);
     }
 
-    /// Copies the entries of `groups`, while no others are under way.
+    /// Copies the entries of `groups`, while no others are under way. At the brim, the caller has made sure that they fit.
     pub(super) fn begin(&mut self, groups: Vec<GroupId>, ground: &Ground) {
         if groups.is_empty() {
             return;
         }
         let spawn = &ground.env.spawn;
         let (ground, unreadable) = (ground.clone(), Arc::clone(&self.unreadable));
+        let fits_at_the_brim = ground.brim.load(Ordering::Acquire);
         let copying = async move {
             for group in groups {
-                if let Err(error) = copy(group, &ground).await {
+                if let Err(error) = copy(group, &ground, fits_at_the_brim).await {
                     tracing::error!(
                         %error,
                         group = group.0,
@@ -70,7 +71,7 @@ impl Copying {
 ///
 /// # Errors
 /// An entry cannot be read.
-async fn copy(group: GroupId, ground: &Ground) -> io::Result<()> {
+async fn copy(group: GroupId, ground: &Ground, fits_at_the_brim: bool) -> io::Result<()> {
     let wal = ground.wal.clone();
     let most = usize::try_from(limits::COPY_FORWARD_BYTES_MAX).expect("a few MiB");
     let reading = move || {
@@ -82,7 +83,7 @@ async fn copy(group: GroupId, ground: &Ground) -> io::Result<()> {
         })
     };
     away(ground.env.spawn.as_ref(), reading).await?;
-    if !ground.brim.load(Ordering::Acquire) {
+    if fits_at_the_brim || !ground.brim.load(Ordering::Acquire) {
         let (done, copied) = oneshot::channel();
         let tell = Box::new(move |result| drop(done.send(result)));
         ground.wal.copy_forward_then(group, tell);

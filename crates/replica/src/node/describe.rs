@@ -60,6 +60,8 @@ impl Node {
         let full = self.full.load(Ordering::Acquire);
         let full = full && (brim || self.relieved.load(Ordering::Acquire));
         let disk = self.hung_disk.told().or_else(|| notice("disk"));
+        let disk = disk.into_iter().chain(self.snapshots_without_room());
+        let disk = disk.reduce(|one, more| format!("{one}; {more}"));
         let vote = self.vote();
         vec![
             Check {
@@ -223,6 +225,7 @@ impl Node {
         let (groups, versions) = tokio::join!(join_all(groups), self.versions(&state));
         let members = self.members(&state, &versions);
         let mut notices: Vec<_> = held(&self.notices).values().cloned().collect();
+        notices.extend(self.snapshots_without_room());
         // From the table itself: whoever reads that a node votes must not miss that not every group knows it yet.
         let change = state.change();
         notices.extend(change.map(|change| format!("a membership change is under way: {change}")));

@@ -95,6 +95,7 @@ impl Node {
             }
         };
         self.free.store(seen.free, Ordering::Release);
+        self.brim_bytes.store(seen.brim_bytes, Ordering::Release);
         metrics::gauge!("halley_disk_free_bytes").set(seen.free as f64);
         if let Some(inodes) = seen.inodes {
             metrics::gauge!("halley_disk_free_inodes").set(inodes as f64);
@@ -149,12 +150,15 @@ impl Node {
     pub(super) fn snapshot_fits(&self, id: GroupId) -> Option<u64> {
         let events = self.due_by_events(id);
         let full = self.full.load(Ordering::Acquire);
-        (!full || 2 * events < self.free.load(Ordering::Acquire)).then(|| self.snapshot_due(id))
+        let free = self.free.load(Ordering::Acquire);
+        let needed = self.ground.claims.bytes().saturating_add(2 * events);
+        (!full || needed < free).then(|| self.snapshot_due(id))
     }
 
     /// The same of one that this node writes. Meta's state is small, and a snapshot that waits for room is measured at each try.
     fn own_snapshot_fits(&self, group: &Group) -> Option<u64> {
-        match group.id() == META || group.snapshot_room.is_awaited() {
+        let brim = self.ground.brim.load(Ordering::Acquire);
+        match !brim && (group.id() == META || group.snapshot_room.is_awaited()) {
             true => Some(self.snapshot_due(group.id())),
             false => self.snapshot_fits(group.id()),
         }
@@ -185,8 +189,9 @@ impl Node {
         // Only behind a snapshot that is whole can the log be cut.
         let late = self.groups().iter().any(is_late);
         self.ground.snapshots.hurry(full || late);
-        if self.ground.brim.load(Ordering::Acquire) {
-            return self.purge_at_the_brim(asked).await;
+        // A purge is itself written to the log.
+        if self.ground.brim.load(Ordering::Acquire) && !self.log_may_take(0) {
+            return;
         }
         for shard in self.shards() {
             let id = shard.group.id();
@@ -205,24 +210,41 @@ impl Node {
         }
     }
 
-    /// A snapshot that has just fitted leaves little room until the log behind it is purged. That is itself written to the log, and may
-    /// need another segment.
-    async fn purge_at_the_brim(&self, asked: &mut Asked) {
-        let lacks_bytes = matches!(*held(&self.scarce), Some(Scarce::Bytes { .. }));
-        if !lacks_bytes || self.free.load(Ordering::Acquire) < self.config.keeping.segment_bytes {
-            return;
-        }
+    /// Whether so many `bytes` may be written to the log. On a full disk they must leave a part of a segment for purges and votes.
+    fn log_may_take(&self, bytes: u64) -> bool {
+        let brim = self.ground.brim.load(Ordering::Acquire);
+        let free = self.free.load(Ordering::Acquire);
+        let segment = self.config.keeping.segment_bytes.max(1);
+        // Some file systems need free space also to overwrite.
+        let in_its_files = self.ground.wal.room().min(free);
+        let room = match *held(&self.scarce) {
+            None => return true,
+            // Nobody knows how much is free.
+            Some(Scarce::Quota { .. }) => return !brim,
+            Some(Scarce::Inodes { .. }) if brim => in_its_files,
+            Some(_) => in_its_files.max(free - free % segment),
+        };
+        bytes + segment / limits::RESERVED_PART_OF_SEGMENT <= room
+    }
+
+    /// Segments that a group with a short log may keep on a full disk: as many as long logs keep anyway, or as copies of all short
+    /// ones would take twice. Without that they would be copied for ever.
+    fn segments_of_a_short_log(&self) -> u64 {
+        let (mut kept_anyway, mut copies) = (0, 0);
         for group in self.groups() {
-            let asked = asked.upto.entry(group.id()).or_default();
-            group.keep_log(None, true, asked).await;
+            let state = self.ground.wal.state(group.id());
+            match state.bytes <= limits::COPY_FORWARD_BYTES_MAX {
+                true => copies += state.copy_bytes(),
+                false => kept_anyway = state.segments.max(kept_anyway),
+            }
         }
+        kept_anyway.max(1 + 2 * copies / self.config.keeping.segment_bytes.max(1))
     }
 
     /// Has the entries that keep old files of the log copied, or replaced by snapshots.
     async fn let_old_files_go(&self, full: bool, asked: &mut Asked) {
         let (mut groups, mut to_copy) = (self.groups(), Vec::new());
-        // Two snapshots would each count on the same room.
-        let waits = full && groups.iter().any(|group| group.snapshot_room.is_writing());
+        let lacks_bytes = matches!(*held(&self.scarce), Some(Scarce::Bytes { .. }));
         groups.sort_by_key(|group| asked.turn(group.id()));
         for group in groups {
             let state = self.ground.wal.state(group.id());
@@ -232,20 +254,24 @@ impl Node {
                 false => self.snapshot_due(group.id()),
             };
             let own = due / self.config.keeping.segment_bytes.max(1);
-            // Twice, since the log reaches back over two snapshots.
-            if state.segments <= 2 * (limits::PINNED_SEGMENTS_MAX + own) {
+            let is_short = state.bytes <= limits::COPY_FORWARD_BYTES_MAX;
+            let most = match lacks_bytes && is_short {
+                true => self.segments_of_a_short_log(),
+                // Twice, since the log reaches back over two snapshots.
+                false => 2 * (limits::PINNED_SEGMENTS_MAX + own),
+            };
+            if state.segments <= most {
                 asked.copying.forget(group.id());
                 continue;
             }
             asked.last = Some(group.id());
             let is_unreadable = asked.copying.is_unreadable(group.id());
             let asked = asked.upto.entry(group.id()).or_default();
-            if state.bytes <= limits::COPY_FORWARD_BYTES_MAX && !is_unreadable {
-                to_copy.push(group.id());
-            } else if !waits
-                && self.own_snapshot_fits(&group).is_some()
-                && !group.let_files_go(asked).await
-            {
+            if is_short && !is_unreadable {
+                if self.log_may_take(state.copy_bytes()) {
+                    to_copy.push(group.id());
+                }
+            } else if self.own_snapshot_fits(&group).is_some() && !group.let_files_go(asked).await {
                 self.move_on(&group, asked).await;
             }
             if full {

@@ -8,6 +8,7 @@ mod contacts;
 mod disks;
 mod failover;
 mod forming;
+mod full_disks;
 mod lines;
 mod messages;
 mod old_entries;

@@ -6,7 +6,7 @@ use std::{
     io,
     sync::{
         Arc, Weak,
-        atomic::{AtomicBool, AtomicU32, Ordering},
+        atomic::{AtomicU32, Ordering},
     },
 };
 
@@ -21,6 +21,7 @@ use crate::{
         SnapshotMeta, Types,
         message::{self, SnapshotForm},
     },
+    room::{Claim, Claims},
 };
 
 /// The room for one group's snapshots.
@@ -30,15 +31,16 @@ pub(crate) struct SnapshotRoom {
     for_log: u64,
     /// Tries without room since the last snapshot that was written.
     failures: AtomicU32,
-    is_writing: AtomicBool,
+    claims: Claims,
 }
 
 impl SnapshotRoom {
-    pub(crate) fn leaving(for_log: u64) -> Self {
-        Self {
+    pub(crate) fn new(claims: &Claims, for_log: u64) -> Arc<Self> {
+        Arc::new(Self {
             for_log,
-            ..Self::default()
-        }
+            failures: AtomicU32::new(0),
+            claims: claims.clone(),
+        })
     }
 
     /// Whether the last try found none.
@@ -46,15 +48,13 @@ impl SnapshotRoom {
         self.failures.load(Ordering::Relaxed) > 0
     }
 
-    /// Whether a snapshot is being measured or written.
-    pub(crate) fn is_writing(&self) -> bool {
-        self.is_writing.load(Ordering::Relaxed)
-    }
-
-    /// Counts the bytes of a snapshot that may not fit into `free`, without writing them.
-    fn check(&self, frozen: &dyn Frozen, free: u64) -> io::Result<()> {
-        if !self.is_awaited() && 2 * frozen.estimated_bytes() <= free {
-            return Ok(());
+    /// Claims room in what is `free`. The bytes of a snapshot that may not fit are counted first, without writing them.
+    fn claim(&self, frozen: &dyn Frozen, free: impl Fn() -> u64) -> io::Result<Claim> {
+        let estimate = frozen.estimated_bytes();
+        if !self.is_awaited()
+            && let Ok(claim) = self.claims.claim(estimate, estimate, free())
+        {
+            return Ok(claim);
         }
         let mut bytes = 0;
         frozen.write(&mut |piece| {
@@ -62,12 +62,7 @@ impl SnapshotRoom {
             Ok(())
         })?;
         // A small one leaves the log less: it may be what frees the old files of the log.
-        let needed = bytes + self.for_log.min(bytes);
-        if needed <= free {
-            return Ok(());
-        }
-        let why = format!("{needed} bytes are needed, and {free} are free");
-        Err(io::Error::new(io::ErrorKind::StorageFull, why))
+        self.claims.claim(bytes, self.for_log.min(bytes), free())
     }
 }
 
@@ -107,14 +102,18 @@ impl Builder {
         let room = Arc::clone(&self.room);
         // Old states are freed there too, away from the tasks.
         unhurried(self.spawn.as_ref(), move || {
-            if let Ok(free) = snapshots.free_bytes() {
-                room.check(frozen.as_ref(), free)?;
-            }
+            let free = || snapshots.free_bytes().unwrap_or(u64::MAX);
+            let mut claim = room.claim(frozen.as_ref(), free)?;
             let mut writer = snapshots.create(group, index, head)?.unhurried();
             frozen.write(&mut |piece| match wanted.strong_count() {
                 0 => Err(io::Error::other("the group has ended")),
-                _ => writer.write(piece),
+                _ => {
+                    claim.note_written(piece.len() as u64);
+                    writer.write(piece)
+                }
             })?;
+            // An estimate leaves a rest, and freeing the oldest snapshot takes long.
+            drop(claim);
             writer.finish()
         })
         .await
@@ -127,10 +126,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
     async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
         let frozen = self.frozen.take();
         let frozen = frozen.ok_or_else(|| io::Error::other("a builder builds once"))?;
-        self.room.is_writing.store(true, Ordering::Relaxed);
-        let written = self.write(frozen).await;
-        self.room.is_writing.store(false, Ordering::Relaxed);
-        match written {
+        match self.write(frozen).await {
             Ok(file) => {
                 self.room.failures.store(0, Ordering::Relaxed);
                 metrics::counter!("halley_replica_snapshots_written_total").increment(1);
@@ -171,11 +167,24 @@ mod tests {
 
     #[test]
     fn a_snapshot_leaves_the_log_a_segment_or_as_much_as_it_takes_itself() {
-        let room = SnapshotRoom::leaving(100);
+        let room = SnapshotRoom::new(&Claims::default(), 100);
         for (bytes, needed) in [(1_000, 1_100), (30, 60)] {
             let state = vec![0_u8; bytes];
-            assert!(room.check(&state, needed).is_ok());
-            assert!(room.check(&state, needed - 1).is_err_and(|it| is_full(&it)));
+            assert!(room.claim(&state, || needed).is_ok());
+            assert!(
+                room.claim(&state, || needed - 1)
+                    .is_err_and(|it| is_full(&it))
+            );
         }
+    }
+
+    #[test]
+    fn the_snapshots_of_three_groups_do_not_count_on_the_same_room() {
+        let (claims, state) = (Claims::default(), vec![0_u8; 1_000]);
+        let claim = || SnapshotRoom::new(&claims, 100).claim(&state, || 2_500);
+        let (first, second) = (claim(), claim());
+        assert!(first.is_ok() && second.is_ok() && claim().is_err());
+        drop(first);
+        assert!(claim().is_ok());
     }
 }

@@ -34,6 +34,7 @@ impl Link {
         let mut head = self.head();
         head.vote = Some(vote.into());
         head.snapshot = Some(meta.into());
+        head.snapshot_bytes = Some(file.length);
         let first = stream::iter([message::encode(&head)]);
         let taken = Arc::new(AtomicU64::new(0));
         let counted = Arc::clone(&taken);

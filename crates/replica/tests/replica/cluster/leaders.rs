@@ -40,14 +40,20 @@ impl Cluster {
             .collect()
     }
 
-    /// Whether `node` takes a publish for each shard.
-    pub(crate) async fn stores(&self, node: usize) -> bool {
+    pub(crate) fn channel_of_each_shard(&self) -> Vec<String> {
         let shards = u64::from(self.shards);
-        for shard in 0..shards {
+        let channel = |shard| {
             let hash = |name: &String| ChannelName::parse(name).expect("a name").hash64();
             let mut names = (0..1_000).map(|number| format!("/c{number}"));
             let channel = names.find(|name| hash(name) % shards == shard);
-            let channel = channel.expect("each shard has one");
+            channel.expect("each shard has one")
+        };
+        (0..shards).map(channel).collect()
+    }
+
+    /// Whether `node` takes a publish for each shard.
+    pub(crate) async fn stores(&self, node: usize) -> bool {
+        for channel in self.channel_of_each_shard() {
             if self.publish_to(node, &channel, 10).await.is_err() {
                 return false;
             }

@@ -1,0 +1,86 @@
+//! Whether the disk has room for a snapshot that a leader begins to send.
+//!
+//! One that cannot fit would fill the disk, be given up, and come again. It is refused before anything is written.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream, stream::BoxStream};
+use halley_store::GroupId;
+
+use super::{Node, held};
+use crate::{
+    Stream,
+    group::Group,
+    limits,
+    question::LaneHead,
+    raft::machine::away,
+    room::{Claim, Scarce},
+};
+
+/// A refusal is shown for so long. By then a leader that still has a snapshot to send has tried again.
+const SHOWN_FOR: Duration = limits::SEND_AGAIN_MAX.saturating_mul(5);
+
+/// By the name of the group: when its snapshot was refused last, and why.
+pub(super) type Refusals = BTreeMap<String, (Duration, String)>;
+
+impl Node {
+    /// As [`Group::snapshot_lane`], if there is room.
+    pub(super) fn snapshot_lane(
+        self: Arc<Self>,
+        group: Arc<Group>,
+        head: LaneHead,
+        up: Stream,
+    ) -> BoxStream<'static, Bytes> {
+        let opening = async move {
+            match self.claim(group.id(), head.snapshot_bytes).await {
+                Ok(claim) => {
+                    held(&self.refused_snapshots).remove(group.name());
+                    group.snapshot_lane(head, up, claim)
+                }
+                Err(error) => {
+                    self.note_no_room(group.name(), &error);
+                    stream::empty().boxed()
+                }
+            }
+        };
+        stream::once(opening).flatten().boxed()
+    }
+
+    async fn claim(&self, group: GroupId, bytes: Option<u64>) -> io::Result<Claim> {
+        // An earlier release does not tell its snapshot's bytes, nor a quota how many it leaves.
+        let is_quota = matches!(*held(&self.scarce), Some(Scarce::Quota { .. }));
+        if (bytes.is_none() || is_quota) && self.snapshot_fits(group).is_none() {
+            return Err(io::Error::other("the disk is full"));
+        }
+        let (ground, bytes) = (self.ground.clone(), bytes.unwrap_or(0));
+        let for_log = ground.segment_bytes.min(bytes);
+        let to_leave = self.brim_bytes.load(Ordering::Acquire).max(for_log);
+        let claiming = move || {
+            let free = ground.snapshots.free_bytes().unwrap_or(u64::MAX);
+            ground.claims.claim(bytes, to_leave, free)
+        };
+        away(self.env.spawn.as_ref(), claiming).await
+    }
+
+    fn note_no_room(&self, name: &str, error: &io::Error) {
+        let why = format!("the leader's snapshot of {name} waits for room: {error}");
+        let now = self.env.clock.monotonic();
+        let before = held(&self.refused_snapshots).insert(name.to_owned(), (now, why.clone()));
+        if before.is_none_or(|(at, _)| at + SHOWN_FOR <= now) {
+            tracing::warn!("{why}");
+        }
+    }
+
+    /// Which snapshots are being refused, and why.
+    pub(super) fn snapshots_without_room(&self) -> Vec<String> {
+        let (now, refusals) = (self.env.clock.monotonic(), held(&self.refused_snapshots));
+        let recent = refusals.values().filter(|(at, _)| *at + SHOWN_FOR > now);
+        recent.map(|(_, why)| why.clone()).collect()
+    }
+}

@@ -1,0 +1,82 @@
+//! The bytes that a node's snapshots have yet to write, its own and those from leaders.
+//!
+//! Invariant: no two of them count on the same free space.
+
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::SeqCst},
+    },
+};
+
+/// The sum of one disk's claims.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Claims(Arc<AtomicU64>);
+
+/// What one snapshot has yet to write. Dropping it leaves the rest to others.
+#[derive(Debug)]
+pub(crate) struct Claim {
+    all: Claims,
+    bytes: u64,
+}
+
+impl Claims {
+    pub(crate) fn bytes(&self) -> u64 {
+        self.0.load(SeqCst)
+    }
+
+    /// Claims `bytes`, if `to_leave` more are `free` beside the other claims.
+    ///
+    /// # Errors
+    /// `StorageFull`, with what is needed and what is free.
+    pub(crate) fn claim(&self, bytes: u64, to_leave: u64, free: u64) -> io::Result<Claim> {
+        let needed = bytes.saturating_add(to_leave);
+        let add = |others: u64| (needed <= free.saturating_sub(others)).then(|| others + bytes);
+        if let Err(others) = self.0.fetch_update(SeqCst, SeqCst, add) {
+            let mut why = format!("{needed} bytes are needed, and {free} are free");
+            if others > 0 {
+                why += &format!(", of which other snapshots need {others}");
+            }
+            return Err(io::Error::new(io::ErrorKind::StorageFull, why));
+        }
+        let all = self.clone();
+        Ok(Claim { all, bytes })
+    }
+}
+
+impl Claim {
+    /// The disk no longer shows these `bytes` as free.
+    pub(crate) fn note_written(&mut self, bytes: u64) {
+        let bytes = bytes.min(self.bytes);
+        self.bytes -= bytes;
+        self.all.0.fetch_sub(bytes, SeqCst);
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        self.note_written(self.bytes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_claim_counts_until_it_is_written_or_dropped() {
+        let claims = Claims::default();
+        let mut first = claims.claim(60, 10, 100).expect("it fits");
+        let refused = claims.claim(31, 10, 100).expect_err("one too many");
+        let why = "41 bytes are needed, and 100 are free, of which other snapshots need 60";
+        assert_eq!(refused.to_string(), why);
+        first.note_written(50);
+        let second = claims.claim(30, 10, 50).expect("it fits");
+        first.note_written(50);
+        assert_eq!(claims.bytes(), 30);
+        drop((first, second));
+        assert_eq!(claims.bytes(), 0);
+        assert!(claims.claim(u64::MAX, 1, 100).is_err());
+    }
+}
