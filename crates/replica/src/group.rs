@@ -50,7 +50,7 @@ use crate::{
         network::Links,
         unwritten::Unwritten,
     },
-    room::Claims,
+    room::Bookings,
 };
 
 use leadership::{Heard, Leadership};
@@ -83,7 +83,7 @@ pub(crate) struct Ground {
     pub(crate) fatal: Fatal,
     /// The disk takes nothing more from leaders: the log would fail, and with it the node.
     pub(crate) brim: Arc<AtomicBool>,
-    pub(crate) claims: Claims,
+    pub(crate) bookings: Bookings,
 }
 
 /// Why a proposal has no answer.
@@ -185,7 +185,7 @@ impl Group {
                 log.yield_to(last).map_err(told)?;
             }
         }
-        let snapshot_room = SnapshotRoom::new(&ground.claims, ground.segment_bytes);
+        let snapshot_room = SnapshotRoom::new(&ground.bookings, ground.segment_bytes);
         let (room, spawn) = (Arc::clone(&snapshot_room), Arc::clone(&env.spawn));
         let state = GroupState::new(id, Arc::clone(&machine), snapshots, room, spawn);
         let config = config(&name, ground.timing).validate();

@@ -60,7 +60,7 @@ use crate::{
     meta_machine::MetaPart,
     raft::Runtime,
     recent::Recent,
-    room::{Claims, DataRoom, Scarce},
+    room::{Bookings, DataRoom, Scarce},
     shard::Shard,
     submit::Submitter,
     voters::Voters,
@@ -186,7 +186,7 @@ impl Node {
             segment_bytes: config.keeping.segment_bytes,
             fatal,
             brim: Arc::default(),
-            claims: Claims::default(),
+            bookings: Bookings::default(),
         };
         let ends = Self::log_ends(&ground.wal, &ground.snapshots);
         let formation = Self::formation(&config, &identity, &ground, opened.founds);

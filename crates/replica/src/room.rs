@@ -13,10 +13,10 @@ use halley_env::{Disk, DiskLock, Space, is_full};
 
 use crate::{DiskBounds, StartError, limits::CALM_FREE_BYTES};
 
-mod claims;
+mod bookings;
 mod scarce;
 
-pub(crate) use claims::{Claim, Claims};
+pub(crate) use bookings::{Booking, Bookings};
 pub(crate) use scarce::{Scarce, Seen};
 
 const NODE: &str = "node";

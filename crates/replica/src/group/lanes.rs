@@ -15,7 +15,7 @@ use crate::{
         machine::{away, described},
         message::{self, AppendForm, AppendedForm, VoteForm},
     },
-    room::Claim,
+    room::Booking,
 };
 
 impl Group {
@@ -65,10 +65,10 @@ impl Group {
         self: Arc<Self>,
         head: LaneHead,
         up: Stream,
-        claim: Claim,
+        booking: Booking,
     ) -> BoxStream<'static, Bytes> {
         let taking = async move {
-            match self.take_snapshot(head, up, claim).await {
+            match self.take_snapshot(head, up, booking).await {
                 Ok(vote) => Some(message::encode(&VoteForm::from(vote))),
                 Err(error) => {
                     tracing::warn!(group = %self.name, %error, "a snapshot was not taken");
@@ -93,7 +93,7 @@ impl Group {
         &self,
         head: LaneHead,
         mut up: Stream,
-        mut claim: Claim,
+        mut booking: Booking,
     ) -> Result<Vote, String> {
         let (Some(vote), Some(form)) = (head.vote, head.snapshot) else {
             return Err("a snapshot without a vote or a head".into());
@@ -119,7 +119,7 @@ impl Group {
             if piece.len() > 2 * limits::SNAPSHOT_CHUNK_BYTES {
                 return Err(format!("a piece of {} bytes", piece.len()));
             }
-            claim.note_written(piece.len() as u64);
+            booking.note_written(piece.len() as u64);
             let writing = move || writer.write(&piece).map(|()| writer);
             writer = away(spawn.as_ref(), writing)
                 .await

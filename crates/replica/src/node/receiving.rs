@@ -20,7 +20,7 @@ use crate::{
     limits,
     question::LaneHead,
     raft::machine::away,
-    room::{Claim, Scarce},
+    room::{Booking, Scarce},
 };
 
 /// A refusal is shown for so long. By then a leader that still has a snapshot to send has tried again.
@@ -38,10 +38,10 @@ impl Node {
         up: Stream,
     ) -> BoxStream<'static, Bytes> {
         let opening = async move {
-            match self.claim(group.id(), head.snapshot_bytes).await {
-                Ok(claim) => {
+            match self.book(group.id(), head.snapshot_bytes).await {
+                Ok(booking) => {
                     held(&self.refused_snapshots).remove(group.name());
-                    group.snapshot_lane(head, up, claim)
+                    group.snapshot_lane(head, up, booking)
                 }
                 Err(error) => {
                     self.note_no_room(group.name(), &error);
@@ -52,7 +52,7 @@ impl Node {
         stream::once(opening).flatten().boxed()
     }
 
-    async fn claim(&self, group: GroupId, bytes: Option<u64>) -> io::Result<Claim> {
+    async fn book(&self, group: GroupId, bytes: Option<u64>) -> io::Result<Booking> {
         // An earlier release does not tell its snapshot's bytes, nor a quota how many it leaves.
         let is_quota = matches!(*held(&self.scarce), Some(Scarce::Quota { .. }));
         if (bytes.is_none() || is_quota) && self.snapshot_fits(group).is_none() {
@@ -61,11 +61,11 @@ impl Node {
         let (ground, bytes) = (self.ground.clone(), bytes.unwrap_or(0));
         let for_log = ground.segment_bytes.min(bytes);
         let to_leave = self.brim_bytes.load(Ordering::Acquire).max(for_log);
-        let claiming = move || {
+        let booking = move || {
             let free = ground.snapshots.free_bytes().unwrap_or(u64::MAX);
-            ground.claims.claim(bytes, to_leave, free)
+            ground.bookings.book(bytes, to_leave, free)
         };
-        away(self.env.spawn.as_ref(), claiming).await
+        away(self.env.spawn.as_ref(), booking).await
     }
 
     fn note_no_room(&self, name: &str, error: &io::Error) {

@@ -151,7 +151,7 @@ impl Node {
         let events = self.due_by_events(id);
         let full = self.full.load(Ordering::Acquire);
         let free = self.free.load(Ordering::Acquire);
-        let needed = self.ground.claims.bytes().saturating_add(2 * events);
+        let needed = self.ground.bookings.bytes().saturating_add(2 * events);
         (!full || needed < free).then(|| self.snapshot_due(id))
     }
 

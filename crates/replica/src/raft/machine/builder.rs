@@ -21,7 +21,7 @@ use crate::{
         SnapshotMeta, Types,
         message::{self, SnapshotForm},
     },
-    room::{Claim, Claims},
+    room::{Booking, Bookings},
 };
 
 /// The room for one group's snapshots.
@@ -31,15 +31,15 @@ pub(crate) struct SnapshotRoom {
     for_log: u64,
     /// Tries without room since the last snapshot that was written.
     failures: AtomicU32,
-    claims: Claims,
+    bookings: Bookings,
 }
 
 impl SnapshotRoom {
-    pub(crate) fn new(claims: &Claims, for_log: u64) -> Arc<Self> {
+    pub(crate) fn new(bookings: &Bookings, for_log: u64) -> Arc<Self> {
         Arc::new(Self {
             for_log,
             failures: AtomicU32::new(0),
-            claims: claims.clone(),
+            bookings: bookings.clone(),
         })
     }
 
@@ -48,13 +48,13 @@ impl SnapshotRoom {
         self.failures.load(Ordering::Relaxed) > 0
     }
 
-    /// Claims room in what is `free`. The bytes of a snapshot that may not fit are counted first, without writing them.
-    fn claim(&self, frozen: &dyn Frozen, free: impl Fn() -> u64) -> io::Result<Claim> {
+    /// Books room in what is `free`. The bytes of a snapshot that may not fit are counted first, without writing them.
+    fn book(&self, frozen: &dyn Frozen, free: impl Fn() -> u64) -> io::Result<Booking> {
         let estimate = frozen.estimated_bytes();
         if !self.is_awaited()
-            && let Ok(claim) = self.claims.claim(estimate, estimate, free())
+            && let Ok(booking) = self.bookings.book(estimate, estimate, free())
         {
-            return Ok(claim);
+            return Ok(booking);
         }
         let mut bytes = 0;
         frozen.write(&mut |piece| {
@@ -62,7 +62,7 @@ impl SnapshotRoom {
             Ok(())
         })?;
         // A small one leaves the log less: it may be what frees the old files of the log.
-        self.claims.claim(bytes, self.for_log.min(bytes), free())
+        self.bookings.book(bytes, self.for_log.min(bytes), free())
     }
 }
 
@@ -103,17 +103,17 @@ impl Builder {
         // Old states are freed there too, away from the tasks.
         unhurried(self.spawn.as_ref(), move || {
             let free = || snapshots.free_bytes().unwrap_or(u64::MAX);
-            let mut claim = room.claim(frozen.as_ref(), free)?;
+            let mut booking = room.book(frozen.as_ref(), free)?;
             let mut writer = snapshots.create(group, index, head)?.unhurried();
             frozen.write(&mut |piece| match wanted.strong_count() {
                 0 => Err(io::Error::other("the group has ended")),
                 _ => {
-                    claim.note_written(piece.len() as u64);
+                    booking.note_written(piece.len() as u64);
                     writer.write(piece)
                 }
             })?;
             // An estimate leaves a rest, and freeing the oldest snapshot takes long.
-            drop(claim);
+            drop(booking);
             writer.finish()
         })
         .await
@@ -167,12 +167,12 @@ mod tests {
 
     #[test]
     fn a_snapshot_leaves_the_log_a_segment_or_as_much_as_it_takes_itself() {
-        let room = SnapshotRoom::new(&Claims::default(), 100);
+        let room = SnapshotRoom::new(&Bookings::default(), 100);
         for (bytes, needed) in [(1_000, 1_100), (30, 60)] {
             let state = vec![0_u8; bytes];
-            assert!(room.claim(&state, || needed).is_ok());
+            assert!(room.book(&state, || needed).is_ok());
             assert!(
-                room.claim(&state, || needed - 1)
+                room.book(&state, || needed - 1)
                     .is_err_and(|it| is_full(&it))
             );
         }
@@ -180,11 +180,11 @@ mod tests {
 
     #[test]
     fn the_snapshots_of_three_groups_do_not_count_on_the_same_room() {
-        let (claims, state) = (Claims::default(), vec![0_u8; 1_000]);
-        let claim = || SnapshotRoom::new(&claims, 100).claim(&state, || 2_500);
-        let (first, second) = (claim(), claim());
-        assert!(first.is_ok() && second.is_ok() && claim().is_err());
+        let (bookings, state) = (Bookings::default(), vec![0_u8; 1_000]);
+        let book = || SnapshotRoom::new(&bookings, 100).book(&state, || 2_500);
+        let (first, second) = (book(), book());
+        assert!(first.is_ok() && second.is_ok() && book().is_err());
         drop(first);
-        assert!(claim().is_ok());
+        assert!(book().is_ok());
     }
 }

@@ -10,27 +10,27 @@ use std::{
     },
 };
 
-/// The sum of one disk's claims.
+/// The sum of one disk's bookings.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Claims(Arc<AtomicU64>);
+pub(crate) struct Bookings(Arc<AtomicU64>);
 
 /// What one snapshot has yet to write. Dropping it leaves the rest to others.
 #[derive(Debug)]
-pub(crate) struct Claim {
-    all: Claims,
+pub(crate) struct Booking {
+    all: Bookings,
     bytes: u64,
 }
 
-impl Claims {
+impl Bookings {
     pub(crate) fn bytes(&self) -> u64 {
         self.0.load(SeqCst)
     }
 
-    /// Claims `bytes`, if `to_leave` more are `free` beside the other claims.
+    /// Books `bytes`, if `to_leave` more are `free` beside the other bookings.
     ///
     /// # Errors
     /// `StorageFull`, with what is needed and what is free.
-    pub(crate) fn claim(&self, bytes: u64, to_leave: u64, free: u64) -> io::Result<Claim> {
+    pub(crate) fn book(&self, bytes: u64, to_leave: u64, free: u64) -> io::Result<Booking> {
         let needed = bytes.saturating_add(to_leave);
         let add = |others: u64| (needed <= free.saturating_sub(others)).then(|| others + bytes);
         if let Err(others) = self.0.fetch_update(SeqCst, SeqCst, add) {
@@ -41,11 +41,11 @@ impl Claims {
             return Err(io::Error::new(io::ErrorKind::StorageFull, why));
         }
         let all = self.clone();
-        Ok(Claim { all, bytes })
+        Ok(Booking { all, bytes })
     }
 }
 
-impl Claim {
+impl Booking {
     /// The disk no longer shows these `bytes` as free.
     pub(crate) fn note_written(&mut self, bytes: u64) {
         let bytes = bytes.min(self.bytes);
@@ -54,7 +54,7 @@ impl Claim {
     }
 }
 
-impl Drop for Claim {
+impl Drop for Booking {
     fn drop(&mut self) {
         self.note_written(self.bytes);
     }
@@ -65,18 +65,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_claim_counts_until_it_is_written_or_dropped() {
-        let claims = Claims::default();
-        let mut first = claims.claim(60, 10, 100).expect("it fits");
-        let refused = claims.claim(31, 10, 100).expect_err("one too many");
+    fn a_booking_counts_until_it_is_written_or_dropped() {
+        let bookings = Bookings::default();
+        let mut first = bookings.book(60, 10, 100).expect("it fits");
+        let refused = bookings.book(31, 10, 100).expect_err("one too many");
         let why = "41 bytes are needed, and 100 are free, of which other snapshots need 60";
         assert_eq!(refused.to_string(), why);
         first.note_written(50);
-        let second = claims.claim(30, 10, 50).expect("it fits");
+        let second = bookings.book(30, 10, 50).expect("it fits");
         first.note_written(50);
-        assert_eq!(claims.bytes(), 30);
+        assert_eq!(bookings.bytes(), 30);
         drop((first, second));
-        assert_eq!(claims.bytes(), 0);
-        assert!(claims.claim(u64::MAX, 1, 100).is_err());
+        assert_eq!(bookings.bytes(), 0);
+        assert!(bookings.book(u64::MAX, 1, 100).is_err());
     }
 }
