@@ -69,7 +69,12 @@ fn main() -> Result<(), String> {
     }
     let mut measured: BTreeMap<(Row, usize), Vec<sides::Measured>> = BTreeMap::new();
     for turn in 0..number("HALLEY_BENCH_TURNS", 5) {
-        for (place, side) in sides.iter().enumerate() {
+        let mut order: Vec<_> = sides.iter().enumerate().collect();
+        // The place in a turn changes rates by a few per cent.
+        if turn % 2 == 1 {
+            order.reverse();
+        }
+        for (place, side) in order {
             for (row, result) in side.turn(&root, time) {
                 println!("turn {}, {side}, {row}: {result}", turn + 1);
                 measured.entry((row, place)).or_default().push(result);

@@ -16,6 +16,8 @@ use tokio::task::JoinSet;
 
 /// What publishers are given to come up to speed.
 pub(crate) const WARM: Duration = Duration::from_millis(750);
+/// What they are given to end.
+const END: Duration = Duration::from_secs(60);
 
 /// What publishers count, and whether they go on.
 #[derive(Clone, Default)]
@@ -45,7 +47,7 @@ pub(crate) async fn rate(
     cpu: impl Fn() -> Duration,
 ) -> (f64, Duration) {
     let count = Count::default();
-    let mut publishers = publish(&count);
+    let publishers = publish(&count);
     tokio::time::sleep(WARM).await;
     let (begin, before, spent) = (Instant::now(), count.get(), cpu());
     tokio::time::sleep(time).await;
@@ -53,8 +55,7 @@ pub(crate) async fn rate(
     let rate = published as f64 / begin.elapsed().as_secs_f64();
     let cpu = (cpu() - spent).div_f64(published.max(1) as f64);
     count.over.store(true, Ordering::Relaxed);
-    while let Some(ended) = publishers.join_next().await {
-        ended.expect("a publisher does not panic");
-    }
+    let ended = tokio::time::timeout(END, publishers.join_all()).await;
+    ended.expect("no publisher waits for an answer that was lost");
     (rate, cpu)
 }

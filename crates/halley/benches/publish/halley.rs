@@ -26,32 +26,31 @@ pub(crate) fn turn(program: Option<&Path>, root: &Path, time: Duration) -> Vec<(
         by: By::Http,
         ..Row::shape((CONNECTIONS, 1))
     };
-    let (mut rows, mut fullest) = (Vec::new(), 0.0);
+    let (mut rows, term) = (Vec::new(), dev.term());
     for at in At::BOTH {
         dev.put_first(at);
         let (rate, each) = by_streams(&dev, (1, 1));
         rows.push((Row::Single(at), Measured::Rate(rate, each)));
     }
-    for (publishers, in_flight) in SHAPES {
-        let (rate, each) = by_streams(&dev, (publishers, in_flight));
-        fullest = rate;
-        let row = Row::Stream(publishers, in_flight);
-        rows.push((row, Measured::Rate(rate, each)));
-    }
-    let http_row = |dev: &mut Dev, at| {
+    let [few, many] = SHAPES;
+    let (rate, each) = by_streams(&dev, few);
+    rows.push((Row::Stream(few.0, few.1), Measured::Rate(rate, each)));
+    // These are compared with the row above, so they too come before the many events and their snapshots.
+    for at in At::BOTH {
         dev.put_first(at);
-        let counted = load::measured(dev, by_http, &runtime, time, cpu);
+        let counted = load::measured(&dev, by_http, &runtime, time, cpu);
         let each = counted.spent.div_f64(counted.count.max(1) as f64);
-        (
-            Row::Http(CONNECTIONS, at),
-            Measured::Rate(counted.rate, each),
-        )
-    };
-    rows.push(http_row(&mut dev, At::Follower));
-    let shape = Row::shape((16, 64));
+        let row = Row::Http(CONNECTIONS, at);
+        rows.push((row, Measured::Rate(counted.rate, each)));
+    }
+    let (fullest, each) = by_streams(&dev, many);
+    rows.push((Row::Stream(many.0, many.1), Measured::Rate(fullest, each)));
+    let shape = Row::shape(many);
     let waited = runtime.block_on(streams::paced(&dev.grpc(), shape, fullest / 2.0, time));
     let at = |share| waited.percentile(share);
     rows.push((Row::Paced, Measured::Wait(at(0.5), at(0.99))));
-    rows.push(http_row(&mut dev, At::Leader));
+    if dev.term() != term {
+        println!("there was an election during the next rows: one of them may be wrong");
+    }
     rows
 }

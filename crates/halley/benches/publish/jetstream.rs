@@ -192,7 +192,7 @@ impl Connection {
                 }
             }
         });
-        let hello = "CONNECT {\"verbose\":false}\r\nSUB _INBOX.b.* 1\r\n";
+        let hello = "CONNECT {\"verbose\":false}\r\n";
         up.send(hello.into()).expect("it was just made");
         let connection = Self {
             lines: BufReader::new(down),
@@ -202,8 +202,10 @@ impl Connection {
         (connection, up)
     }
 
-    /// What is answered to `publisher`.
+    /// What is answered to `publisher`. No other connection subscribes to it: the servers would send each answer there too.
     fn answers(&mut self, publisher: usize) -> mpsc::UnboundedReceiver<Vec<u8>> {
+        let subscribe = format!("SUB _INBOX.b.{publisher} {publisher}\r\n");
+        self.up.send(subscribe.into()).expect("it is connected");
         let (answer, answers) = mpsc::unbounded_channel();
         self.waiting.insert(publisher, answer);
         answers
@@ -226,9 +228,8 @@ impl Connection {
                     let length: usize = words.last().expect("a length").parse().expect("a number");
                     let mut body = vec![0; length + 2];
                     self.lines.read_exact(&mut body).await.expect("the body");
-                    if let Some(waiting) = self.waiting.get(&publisher) {
-                        let _over = waiting.send(body);
-                    }
+                    let waiting = self.waiting.get(&publisher);
+                    let _over = waiting.expect("a publisher of this connection").send(body);
                 }
                 _ => {}
             }
@@ -255,6 +256,7 @@ fn publish(ports: &[u16], shape: Shape, count: &Count) -> JoinSet<()> {
             while let Some(ended) = publishers.join_next().await {
                 ended.expect("a publisher does not panic");
             }
+            assert!(!reading.is_finished(), "a connection has failed");
             reading.abort();
         });
     }

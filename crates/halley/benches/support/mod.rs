@@ -102,13 +102,25 @@ impl Dev {
 
     /// Makes the first of its replicas one that leads, or follows, in the first shard.
     pub(crate) fn put_first(&mut self, at: At) {
-        let leader = here(until("a leader", async || {
+        let (leader, _) = self.leadership();
+        at.put_first(&mut self.nodes, leader);
+    }
+
+    /// The first shard's term, which rises with each election.
+    pub(crate) fn term(&self) -> u64 {
+        self.leadership().1
+    }
+
+    /// Which of its nodes leads the first shard, and in which term.
+    fn leadership(&self) -> (usize, u64) {
+        here(until("a leader", async || {
             let client = Client::with_config(self.grpc(), ClientConfig::default(), Env::system());
             let groups = client.ok()?.cluster_status().await.ok()?.groups;
-            let leader = groups.into_iter().find(|it| it.name == "shard 0")?.leader?;
-            self.nodes.iter().position(|node| node.name == leader)
-        }));
-        at.put_first(&mut self.nodes, leader);
+            let shard = groups.into_iter().find(|it| it.name == "shard 0")?;
+            let name = shard.leader?;
+            let leader = self.nodes.iter().position(|node| node.name == name)?;
+            Some((leader, shard.term))
+        }))
     }
 
     /// One replica with what is in `data`.
