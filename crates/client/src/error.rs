@@ -89,7 +89,10 @@ impl ClientError {
     pub(crate) fn is_of_this_endpoint(&self) -> bool {
         match self {
             Self::Refused { code, .. } => {
-                matches!(Code::parse(code), Some(Code::Draining | Code::NoLeader))
+                matches!(
+                    Code::parse(code),
+                    Some(Code::Draining | Code::NoLeader | Code::UnknownOutcome)
+                )
             }
             Self::Unreachable { .. } | Self::NoAnswer { .. } => true,
             Self::Endpoint { .. } => false,

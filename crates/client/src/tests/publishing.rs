@@ -49,6 +49,7 @@ async fn a_batch_leaves_a_node_that_cannot_store_its_events() {
     for (code, leaves) in [
         ("no_leader", true),
         ("draining", true),
+        ("unknown_outcome", true),
         ("overloaded", false),
     ] {
         let (first, address) = Broker::start(&[Well, Refused(code)]).await;
