@@ -258,15 +258,27 @@ impl Node {
     }
 
     /// Whether `new` has taken the place of `old` since the node table was as `before`. Waits a moment for this node to hear of it.
-    async fn is_replaced_since(&self, before: &Meta, old: NodeId, new: NodeId) -> bool {
+    ///
+    /// # Errors
+    /// It has not heard what became of `old`.
+    async fn is_replaced_since(
+        &self,
+        before: &Meta,
+        old: NodeId,
+        new: NodeId,
+    ) -> Result<bool, AdminError> {
         let standings = |state: &Meta| [old, new].map(|node| Some(state.node(node)?.standing));
         let was_due = standings(before) == [Standing::Voter, Standing::Learner].map(Some);
         let Some(meta) = self.meta().filter(|_| was_due) else {
-            return false;
+            return Ok(false);
         };
         let after = [Standing::Retired, Standing::Voter].map(Some);
-        let done = |state: &Meta| (standings(state) == after).then_some(());
-        self.soon(meta.machine.when(done)).await.is_some()
+        let heard = |state: &Meta| {
+            let now = standings(state);
+            (now[0] != Some(Standing::Voter)).then_some(now == after)
+        };
+        let heard = self.soon(meta.machine.when(heard)).await;
+        heard.ok_or(AdminError::UnknownOutcome)
     }
 
     pub(super) fn state(&self) -> Result<Meta, AdminError> {
@@ -275,6 +287,17 @@ impl Node {
             .filter(|state| state.cluster().is_some())
             .ok_or(AdminError::NoLeader)
     }
+}
+
+/// The node that `text` names. One that is retired is no mistake of the caller, whose earlier attempt may have replaced it.
+fn to_be_replaced(state: &Meta, text: &str) -> Result<NodeId, AdminError> {
+    state.find(text).map_err(|why| {
+        let named = || state.nodes().values().filter(|node| node.name == text);
+        match named().count() > 0 && named().all(|node| node.standing == Standing::Retired) {
+            true => AdminError::Refused(format!("{text} is retired already")),
+            false => AdminError::Invalid(why),
+        }
+    })
 }
 
 /// What is remembered of publishers, once it can be set.
@@ -356,7 +379,7 @@ impl ClusterAdmin for NodeAdmin {
         let (old, new) = (old.to_owned(), new.to_owned());
         Box::pin(async move {
             let state = self.0.state()?;
-            let old = state.find(&old).map_err(AdminError::Invalid)?;
+            let old = to_be_replaced(&state, &old)?;
             let name = new;
             let new = state.find(&name).map_err(AdminError::Invalid)?;
             if self.0.is_heard(new) != Some(true) {
@@ -367,7 +390,7 @@ impl ClusterAdmin for NodeAdmin {
             let decided = self.0.propose_meta(&command, deadline).await?;
             // A command that was sent again is refused while the first one is carried out.
             if matches!(decided, MetaReply::Refused(MetaRefusal::NotAVoter { .. }))
-                && self.0.is_replaced_since(&state, old, new).await
+                && self.0.is_replaced_since(&state, old, new).await?
             {
                 return Ok(());
             }

@@ -61,3 +61,31 @@ async fn a_leader_that_cannot_decide_a_change_answers_by_its_deadline() {
     assert_eq!(told, Err(AdminError::UnknownOutcome));
     assert_eq!(began.elapsed(), within);
 }
+
+/// As when a node sends the command again because the answer was lost.
+#[tokio::test(start_paused = true)]
+async fn a_node_that_has_not_heard_of_a_replacement_does_not_call_it_refused() {
+    let mut cluster = Cluster::three(20).await;
+    let new = cluster.join(0).await;
+    let [leader, asked, old] = cluster.spread_leaders().await;
+    for from in [leader, old, new] {
+        cluster
+            .net
+            .refuse(&cluster.address(from), &cluster.address(asked));
+    }
+    cluster.replace(leader, old, new).await;
+    let [old, new] = [old, new].map(|index| &cluster.places[index].name);
+    let told = cluster
+        .replica(asked)
+        .admin()
+        .replace(old, new, WITHIN)
+        .await;
+    assert_eq!(told, Err(AdminError::UnknownOutcome));
+
+    // A client then asks the next node.
+    let admin = cluster.replica(leader).admin();
+    let retired = AdminError::Refused(format!("{old} is retired already"));
+    assert_eq!(admin.replace(old, new, WITHIN).await, Err(retired));
+    let mistyped = admin.replace("nobody", new, WITHIN).await;
+    assert!(matches!(mistyped, Err(AdminError::Invalid(_))));
+}
