@@ -37,7 +37,7 @@ use std::{
     path::PathBuf,
     sync::{
         Arc, Mutex, MutexGuard, OnceLock,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
@@ -60,7 +60,7 @@ use crate::{
     meta_machine::MetaPart,
     raft::Runtime,
     recent::Recent,
-    room::{Bookings, DataRoom, Scarce},
+    room::{Bookings, DataRoom, Seen},
     shard::Shard,
     submit::Submitter,
     voters::Voters,
@@ -101,12 +101,8 @@ pub(crate) struct Node {
     full: AtomicBool,
     /// Another replica has room for what this one cannot store.
     relieved: AtomicBool,
-    /// What the disk has too little of, if that is so.
-    scarce: Mutex<Option<Scarce>>,
-    /// Free bytes of the disk, as last seen.
-    free: AtomicU64,
-    /// With fewer the disk is at the brim, even once the ballast has gone.
-    brim_bytes: AtomicU64,
+    /// What the last look at the disk came to.
+    disk_seen: Mutex<Seen>,
     refused_snapshots: Mutex<receiving::Refusals>,
     /// It looks at what is due less often.
     calm: AtomicBool,
@@ -217,9 +213,7 @@ impl Node {
             saving: tokio::sync::Mutex::default(),
             full: AtomicBool::new(false),
             relieved: AtomicBool::new(true),
-            scarce: Mutex::default(),
-            free: AtomicU64::new(0),
-            brim_bytes: AtomicU64::new(0),
+            disk_seen: Mutex::default(),
             refused_snapshots: Mutex::default(),
             calm: AtomicBool::new(false),
             confirming: AtomicBool::new(false),

@@ -17,7 +17,8 @@ mod bookings;
 mod scarce;
 
 pub(crate) use bookings::{Booking, Bookings};
-pub(crate) use scarce::{Scarce, Seen};
+use scarce::Scarce;
+pub(crate) use scarce::Seen;
 
 const NODE: &str = "node";
 const LOCK: &str = "lock";
@@ -32,6 +33,8 @@ const BALLAST_WRITTEN_BYTES: u64 = 2 * 1024 * 1024;
 const TRIAL: &str = "room";
 /// Most bytes that are tried.
 const TRIAL_MAX: u64 = 64 * 1024 * 1024;
+/// What is tried where few are free: the log may need the others at that moment.
+const TRIAL_SMALL: u64 = 1024 * 1024;
 /// One look in so many tries.
 const TRIAL_EVERY: u32 = 8;
 /// The same where there seems to be no quota. Many disks are told of space that is free again, and do nothing else meanwhile:
@@ -73,9 +76,10 @@ enum Quota {
 }
 
 /// What the free space asks for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Fill {
     /// Proposals may go on.
+    #[default]
     Free,
     /// Proposals stop.
     Full,
@@ -278,7 +282,7 @@ impl DataRoom {
             free: space.available,
             brim_bytes: brim(least).saturating_sub(self.ballast),
             inodes: inodes.map(|inodes| inodes.available),
-            scarce: None,
+            ..Seen::default()
         };
         let needed = if was_full { again } else { least };
         if seen.fill != Fill::Free {
@@ -288,19 +292,14 @@ impl DataRoom {
             let least = INODES_MIN.min(inodes.total / 10);
             let again = least + least / 4;
             let needed = if was_full { again } else { least };
-            let scarce = Scarce::Inodes { inodes, needed };
-            seen.worse(fill(inodes.available, least, again, was_full), scarce);
+            seen.by_inodes = fill(inodes.available, least, again, was_full);
+            seen.worse(seen.by_inodes, Scarce::Inodes { inodes, needed });
         }
         if let Quota::Below(needed) = self.quota {
             seen.free = seen.free.min(needed);
             let brim = needed <= self.trial(space, false) / 4;
-            let fill = if brim { Fill::Brim } else { Fill::Full };
-            let scarce = Scarce::Quota { space, needed };
-            seen.worse(fill, scarce);
-            if brim {
-                // Also where bytes are as scarce: this alone says that none of `free` may be there.
-                seen.scarce = Some(scarce);
-            }
+            seen.by_quota = if brim { Fill::Brim } else { Fill::Full };
+            seen.worse(seen.by_quota, Scarce::Quota { space, needed });
         }
         seen
     }
@@ -314,14 +313,21 @@ impl DataRoom {
     /// Finds out what a quota leaves of the room that is shown.
     fn try_quota(&self, space: Space, was_full: bool) -> io::Result<Quota> {
         let least = self.trial(space, was_full);
-        if space.available < least {
-            return Ok(Quota::Enough);
-        }
+        let brim = self.trial(space, false) / 4;
         let missing = ballast_size(self.bounds, space.total).saturating_sub(self.ballast);
         let fits = |bytes: u64| match self.disk.try_room(&self.data.join(TRIAL), bytes) {
             Err(error) if is_full(&error) => Ok(false),
             tried => tried.map(|()| true),
         };
+        if space.available < least {
+            let small = TRIAL_SMALL.min(brim);
+            let is_used_up = space.available >= 4 * small && !fits(small)?;
+            return Ok(if is_used_up {
+                Quota::Below(brim)
+            } else {
+                Quota::Enough
+            });
+        }
         if missing > 0 && space.available >= least + missing && fits(least + missing)? {
             return Ok(Quota::Enough);
         }
@@ -332,7 +338,6 @@ impl DataRoom {
                 Quota::Enough
             });
         }
-        let brim = self.trial(space, false) / 4;
         Ok(Quota::Below(if fits(brim)? { least } else { brim }))
     }
 
@@ -481,6 +486,40 @@ mod tests {
         assert_eq!(fills(&mut room, false), Fill::Free);
         assert_eq!(fills(&mut room, false), Fill::Free);
         assert_eq!(room.ballast, 8 * MB);
+    }
+
+    #[test]
+    fn a_want_of_bytes_hides_no_want_of_inodes_or_quota() {
+        let mut room = room(&MemoryDisk::new());
+        let space = |available| Space {
+            total: GB,
+            available,
+        };
+        let mut judged = |bytes, inodes, quota| {
+            room.quota = quota;
+            let seen = room.judge(space(bytes), Some(space(inodes)), false);
+            (seen.lacks_bytes(), seen.room_for_log(MB, 4 * MB))
+        };
+        assert_eq!(judged(GB, GB, Quota::Enough), (false, u64::MAX));
+        assert_eq!(judged(9 * MB, GB, Quota::Enough), (true, 8 * MB));
+        assert_eq!(judged(9 * MB, 1_000, Quota::Enough), (true, 8 * MB));
+        assert_eq!(judged(9 * MB, 0, Quota::Enough), (false, MB));
+        assert_eq!(judged(9 * MB, GB, Quota::Below(10 * MB)), (false, 0));
+        assert!(!judged(30 * MB, GB, Quota::Below(40 * MB)).0);
+    }
+
+    #[test]
+    fn a_quota_that_is_used_up_is_found_on_a_full_disk() {
+        let disk = MemoryDisk::new();
+        let room = room(&disk);
+        let space = Space {
+            total: GB,
+            available: 30 * MB,
+        };
+        for (left, found) in [(MB, Quota::Enough), (MB / 2, Quota::Below(10 * MB))] {
+            disk.set_quota(Some(left));
+            assert_eq!(room.try_quota(space, true).ok(), Some(found));
+        }
     }
 
     #[test]

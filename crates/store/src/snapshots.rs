@@ -110,7 +110,7 @@ impl Snapshots {
         opened.disk.sync_dir(&opened.directory)?;
         let groups: Vec<GroupId> = opened.state().kept.keys().copied().collect();
         for group in groups {
-            opened.prune(group);
+            opened.prune(group, 0);
         }
         Ok(opened)
     }
@@ -247,7 +247,7 @@ impl Snapshots {
         if let Some(noting) = &self.noting {
             noting.kept(group, file);
         }
-        let removed = self.prune(group);
+        let removed = self.prune(group, 0);
         if removed.is_empty() {
             return Ok(removed);
         }
@@ -283,14 +283,20 @@ impl Snapshots {
         Ok(())
     }
 
-    /// Removes all but the newest ones, and those behind the newest that cannot be read, and gives them, still open. What cannot be
-    /// removed is left for the next start.
-    fn prune(&self, group: GroupId) -> Vec<SnapshotFile> {
+    /// Removes the [older](Self::older) one of `group` if it stands below `least`; never the newest. A loss of power may bring it back.
+    pub fn remove_older(&self, group: GroupId, least: u64) {
+        let _changing = self.changing();
+        self.prune(group, least);
+    }
+
+    /// Removes all but the newest ones, and those behind the newest that cannot be read or stand below `least`, and gives them, still
+    /// open. What cannot be removed is left for the next start.
+    fn prune(&self, group: GroupId, least: u64) -> Vec<SnapshotFile> {
         let mut state = self.state();
         let files = state.kept.entry(group).or_default();
         let behind = files.values().rev().skip(1);
-        let unreadable = behind.filter(|file| file.is_unreadable());
-        let mut old: Vec<_> = unreadable.cloned().collect();
+        let useless = behind.filter(|file| file.is_unreadable() || file.index < least);
+        let mut old: Vec<_> = useless.cloned().collect();
         files.retain(|index, _| old.iter().all(|file| file.index != *index));
         while files.len() > KEPT
             && let Some((_, file)) = files.pop_first()

@@ -232,11 +232,25 @@ impl Group {
         let newest = self.ground.snapshots.newest(self.id);
         let is_unreadable = newest.is_some_and(|newest| newest.is_unreadable());
         if (due && newer) || (is_unreadable && due_bytes.is_some()) {
-            let raft = self.raft.clone();
-            let _ended = self
-                .within(async move { raft.trigger().snapshot().await })
-                .await;
+            self.begin_snapshot().await;
         }
+    }
+
+    /// Has a snapshot written, unless one is under way.
+    pub(crate) async fn begin_snapshot(&self) {
+        let _ended = self.within(self.raft.trigger().snapshot()).await;
+    }
+
+    /// About how many bytes more of its log could be purged behind a new snapshot than behind the newest.
+    pub(crate) fn bytes_freed_by_a_snapshot(&self) -> u64 {
+        let (snapshot, _, applied) = self.places();
+        let state = self.ground.wal.state(self.id);
+        let first_kept = |snapshot: Option<LogId>| {
+            let next = snapshot.map_or(0, |id| id.index + 1);
+            next.saturating_sub(self.kept_entries(&state))
+                .max(state.first)
+        };
+        first_kept(applied).saturating_sub(first_kept(snapshot)) * average_bytes(&state)
     }
 
     /// Bytes by which the group's own log has grown beyond what made a snapshot due, where they come every `interval` bytes.
@@ -286,10 +300,7 @@ impl Group {
         if index(applied) <= index(snapshot) {
             return false;
         }
-        let raft = self.raft.clone();
-        let _ended = self
-            .within(async move { raft.trigger().snapshot().await })
-            .await;
+        self.begin_snapshot().await;
         true
     }
 
@@ -349,8 +360,12 @@ impl Group {
 
     /// Entries kept behind a snapshot for followers that lag: fewer where they are large.
     fn kept_entries(&self, state: &halley_store::GroupState) -> u64 {
-        let average = state.bytes / (state.next - state.first).max(1);
-        let by_bytes = limits::KEEP_BYTES / average.max(1);
+        let by_bytes = limits::KEEP_BYTES / average_bytes(state).max(1);
         by_bytes.clamp(1, self.ground.log_entries.max(1))
     }
+}
+
+/// Of one entry.
+fn average_bytes(state: &halley_store::GroupState) -> u64 {
+    state.bytes / (state.next - state.first).max(1)
 }

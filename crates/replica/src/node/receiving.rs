@@ -2,12 +2,7 @@
 //!
 //! One that cannot fit would fill the disk, be given up, and come again. It is refused before anything is written.
 
-use std::{
-    collections::BTreeMap,
-    io,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream, stream::BoxStream};
@@ -20,7 +15,7 @@ use crate::{
     limits,
     question::LaneHead,
     raft::machine::away,
-    room::{Booking, Scarce},
+    room::{Booking, Fill},
 };
 
 /// A refusal is shown for so long. By then a leader that still has a snapshot to send has tried again.
@@ -53,14 +48,15 @@ impl Node {
     }
 
     async fn book(&self, group: GroupId, bytes: Option<u64>) -> io::Result<Booking> {
+        let seen = *held(&self.disk_seen);
         // An earlier release does not tell its snapshot's bytes, nor a quota how many it leaves.
-        let is_quota = matches!(*held(&self.scarce), Some(Scarce::Quota { .. }));
+        let is_quota = seen.by_quota != Fill::Free;
         if (bytes.is_none() || is_quota) && self.snapshot_fits(group).is_none() {
             return Err(io::Error::other("the disk is full"));
         }
         let (ground, bytes) = (self.ground.clone(), bytes.unwrap_or(0));
         let for_log = ground.segment_bytes.min(bytes);
-        let to_leave = self.brim_bytes.load(Ordering::Acquire).max(for_log);
+        let to_leave = seen.brim_bytes.max(for_log);
         let booking = move || {
             let free = ground.snapshots.free_bytes().unwrap_or(u64::MAX);
             ground.bookings.book(bytes, to_leave, free)

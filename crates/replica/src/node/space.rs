@@ -15,12 +15,7 @@ use halley_store::GroupId;
 
 use super::{Node, begin::META, copying::Copying, held};
 use crate::{
-    group::Group,
-    limits,
-    meta::MetaCommand,
-    raft::machine::away,
-    room::{Fill, Scarce},
-    shard::Shard,
+    group::Group, limits, meta::MetaCommand, raft::machine::away, room::Fill, shard::Shard,
 };
 
 /// What the groups' logs were asked to let go when they were looked at last.
@@ -48,7 +43,7 @@ impl Node {
     /// # Errors
     /// The disk is full.
     pub(super) fn proposals_may_go_on(&self) -> Result<(), LogError> {
-        let Some(scarce) = *held(&self.scarce) else {
+        let Some(scarce) = held(&self.disk_seen).scarce else {
             return Ok(());
         };
         let (value, limit) = scarce.in_use();
@@ -94,13 +89,11 @@ impl Node {
                 return self.notice("disk", format!("the disk cannot be looked at: {error}"));
             }
         };
-        self.free.store(seen.free, Ordering::Release);
-        self.brim_bytes.store(seen.brim_bytes, Ordering::Release);
         metrics::gauge!("halley_disk_free_bytes").set(seen.free as f64);
         if let Some(inodes) = seen.inodes {
             metrics::gauge!("halley_disk_free_inodes").set(inodes as f64);
         }
-        *held(&self.scarce) = seen.scarce;
+        *held(&self.disk_seen) = seen;
         self.full.store(seen.scarce.is_some(), Ordering::Release);
         let brim = seen.fill == Fill::Brim;
         self.ground.brim.store(brim, Ordering::Release);
@@ -150,7 +143,7 @@ impl Node {
     pub(super) fn snapshot_fits(&self, id: GroupId) -> Option<u64> {
         let events = self.due_by_events(id);
         let full = self.full.load(Ordering::Acquire);
-        let free = self.free.load(Ordering::Acquire);
+        let free = held(&self.disk_seen).free;
         let needed = self.ground.bookings.bytes().saturating_add(2 * events);
         (!full || needed < free).then(|| self.snapshot_due(id))
     }
@@ -189,8 +182,11 @@ impl Node {
         // Only behind a snapshot that is whole can the log be cut.
         let late = self.groups().iter().any(is_late);
         self.ground.snapshots.hurry(full || late);
+        if full {
+            self.remove_useless_snapshots().await;
+        }
         // A purge is itself written to the log.
-        if self.ground.brim.load(Ordering::Acquire) && !self.log_may_take(0) {
+        if self.ground.brim.load(Ordering::Acquire) && !self.log_may_take(0, 0) {
             return;
         }
         for shard in self.shards() {
@@ -205,25 +201,61 @@ impl Node {
             meta.group.keep_log(due, full, asked).await;
         }
         // On a full disk, too: leaders go on sending entries, and one old entry keeps every file behind it.
-        if !asked.copying.is_under_way() {
+        if !asked.copying.is_under_way() && !self.snapshot_early().await {
             self.let_old_files_go(full, asked).await;
         }
     }
 
-    /// Whether so many `bytes` may be written to the log. On a full disk they must leave a part of a segment for purges and votes.
-    fn log_may_take(&self, bytes: u64) -> bool {
-        let brim = self.ground.brim.load(Ordering::Acquire);
-        let free = self.free.load(Ordering::Acquire);
+    /// Removes older snapshots to which their logs no longer reach back: no start can use them.
+    async fn remove_useless_snapshots(&self) {
+        for id in self.groups().iter().map(|group| group.id()) {
+            let snapshots = self.ground.snapshots.clone();
+            let purged = self.ground.wal.state(id).first.saturating_sub(1);
+            if snapshots.older(id).is_some_and(|older| older < purged) {
+                let removing = move || snapshots.remove_older(id, purged);
+                away(self.env.spawn.as_ref(), removing).await;
+            }
+        }
+    }
+
+    /// On a full disk, begins one snapshot before it is due, if that fits and frees more than it takes; whether it did.
+    async fn snapshot_early(&self) -> bool {
+        let seen = *held(&self.disk_seen);
+        if !seen.lacks_bytes() || self.ground.bookings.bytes() > 0 {
+            return false;
+        }
+        let segment = self.config.keeping.segment_bytes;
+        let for_leaders_entries = if seen.fill == Fill::Brim { 0 } else { segment };
+        let (mut candidates, mut kept_anyway) = (Vec::new(), 0);
+        for shard in self.shards() {
+            let log = self.ground.wal.state(shard.group.id());
+            let bytes = shard.source.with(|feed| feed.shard().estimated_bytes());
+            if shard.group.bytes_freed_by_a_snapshot() > bytes + segment
+                && self.log_may_take(0, 2 * bytes + for_leaders_entries)
+            {
+                candidates.push((&shard.group, log.segments, bytes));
+            } else if log.bytes > limits::COPY_FORWARD_BYTES_MAX {
+                kept_anyway = log.segments.max(kept_anyway);
+            }
+        }
+        for (group, segments, bytes) in candidates {
+            // All groups share the files.
+            if segments.saturating_sub(kept_anyway) * segment > bytes {
+                group.begin_snapshot().await;
+                // One that found no room may be pausing, and must not hold up copies.
+                return !group.snapshot_room.is_awaited();
+            }
+        }
+        false
+    }
+
+    /// Whether so many `bytes` may be written to the log once `others` have taken so many. On a full disk they must leave a part of a
+    /// segment for purges and votes.
+    fn log_may_take(&self, bytes: u64, others: u64) -> bool {
+        let mut seen = *held(&self.disk_seen);
+        seen.free = seen.free.saturating_sub(others);
         let segment = self.config.keeping.segment_bytes.max(1);
-        // Some file systems need free space also to overwrite.
-        let in_its_files = self.ground.wal.room().min(free);
-        let room = match *held(&self.scarce) {
-            None => return true,
-            // Nobody knows how much is free.
-            Some(Scarce::Quota { .. }) => return !brim,
-            Some(Scarce::Inodes { .. }) if brim => in_its_files,
-            Some(_) => in_its_files.max(free - free % segment),
-        };
+        let room = seen.room_for_log(self.ground.wal.room(), segment);
         bytes + segment / limits::RESERVED_PART_OF_SEGMENT <= room
     }
 
@@ -244,7 +276,7 @@ impl Node {
     /// Has the entries that keep old files of the log copied, or replaced by snapshots.
     async fn let_old_files_go(&self, full: bool, asked: &mut Asked) {
         let (mut groups, mut to_copy) = (self.groups(), Vec::new());
-        let lacks_bytes = matches!(*held(&self.scarce), Some(Scarce::Bytes { .. }));
+        let lacks_bytes = held(&self.disk_seen).lacks_bytes();
         groups.sort_by_key(|group| asked.turn(group.id()));
         for group in groups {
             let state = self.ground.wal.state(group.id());
@@ -268,7 +300,7 @@ impl Node {
             let is_unreadable = asked.copying.is_unreadable(group.id());
             let asked = asked.upto.entry(group.id()).or_default();
             if is_short && !is_unreadable {
-                if self.log_may_take(state.copy_bytes()) {
+                if self.log_may_take(state.copy_bytes(), self.ground.bookings.bytes()) {
                     to_copy.push(group.id());
                 }
             } else if self.own_snapshot_fits(&group).is_some() && !group.let_files_go(asked).await {

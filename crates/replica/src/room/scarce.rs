@@ -7,7 +7,7 @@ use halley_env::Space;
 use super::Fill;
 
 /// What a look at the disk came to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Seen {
     pub(crate) fill: Fill,
     /// Bytes that may still be written, at most.
@@ -16,11 +16,34 @@ pub(crate) struct Seen {
     pub(crate) brim_bytes: u64,
     /// Files that may still be made, where the file system counts them.
     pub(crate) inodes: Option<u64>,
-    /// What there is too little of, unless the disk is free.
+    /// What there is least of, unless the disk is free.
     pub(crate) scarce: Option<Scarce>,
+    /// What the inodes alone ask for.
+    pub(crate) by_inodes: Fill,
+    /// What a quota alone asks for. Unless that is `Free`, nobody knows how much of `free` is there.
+    pub(crate) by_quota: Fill,
 }
 
 impl Seen {
+    /// Whether the disk is full for want of bytes, and new files can use those that are free.
+    pub(crate) fn lacks_bytes(&self) -> bool {
+        matches!(self.scarce, Some(Scarce::Bytes { .. }))
+            && self.by_quota == Fill::Free
+            && self.by_inodes != Fill::Brim
+    }
+
+    /// Bytes that a log may still take which has so many unused `in_its_files`, and grows by a `segment` at a time.
+    pub(crate) fn room_for_log(&self, in_its_files: u64, segment: u64) -> u64 {
+        // Some file systems need free space also to overwrite.
+        let in_its_files = in_its_files.min(self.free);
+        match self.scarce {
+            _ if self.by_quota == Fill::Brim => 0,
+            _ if self.by_inodes == Fill::Brim => in_its_files,
+            None | Some(Scarce::Quota { .. }) => u64::MAX,
+            Some(_) => in_its_files.max(self.free - self.free % segment),
+        }
+    }
+
     /// Takes `fill` for the whole when it is worse, and why.
     pub(super) fn worse(&mut self, fill: Fill, scarce: Scarce) {
         if fill > self.fill {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use halley_env::{Disk as _, MemoryDisk};
+use halley_replica::Keeping;
 use halley_shard::{Retention, Settings};
 
 use crate::{
@@ -96,6 +97,73 @@ async fn a_disk_that_fills_at_once_is_freed_by_a_small_snapshot_and_a_copy() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_full_disk_is_freed_by_a_snapshot_that_is_not_due_if_it_fits() {
+    // Events that are kept, and bytes that are free; below 750,000 the disk is at the brim.
+    for (kept, free, fits) in [
+        (5, 2_000_000, true),
+        (5, 400_000, true),
+        (30, 1_500_000, false),
+        (30, 400_000, false),
+    ] {
+        let mut cluster = keeping(kept, 1, 1);
+        cluster.keeping.snapshot_bytes = Keeping::default().snapshot_bytes;
+        cluster.disk.free_min = 3_000_000;
+        cluster.start(0).await;
+        cluster.served(0).await;
+        publish_to_each(&cluster, 350, EVENT_BYTES).await;
+        fill(&cluster.places[0].disk, free);
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        let (channel, case) = (&cluster.channel_of_each_shard()[0], (kept, free));
+        let next = cluster.publish_to(0, channel, 1).await;
+        assert_eq!(next.ok(), fits.then_some(351), "{case:?}");
+        assert_eq!(cluster.snapshots(0).len(), usize::from(fits), "{case:?}");
+        cluster.assert_nobody_ended();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_snapshot_is_taken_early_that_would_free_no_file() {
+    // The log is kept for followers that lag, or by a second shard whose snapshot does not fit.
+    for (log_entries, shards) in [(1_024, 1), (2, 2)] {
+        let mut cluster = keeping(60, 1, shards);
+        cluster.keeping.snapshot_bytes = Keeping::default().snapshot_bytes;
+        (cluster.keeping.log_entries, cluster.disk.free_min) = (log_entries, 3_000_000);
+        cluster.start(0).await;
+        cluster.served(0).await;
+        publish_to_each(&cluster, 230, EVENT_BYTES).await;
+        let first = &cluster.channel_of_each_shard()[0];
+        for _ in 0..60 {
+            cluster.publish_to(0, first, 1).await.expect("it is stored");
+        }
+        fill(&cluster.places[0].disk, 2_000_000);
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        assert!(cluster.snapshots(0).is_empty(), "{shards} shards");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_disk_keeps_an_older_snapshot_only_while_the_log_reaches_it() {
+    for (log_entries, left) in [(2, 1), (1_024, 2)] {
+        let mut cluster = keeping(50, 1, 1);
+        cluster.keeping.log_entries = log_entries;
+        cluster.start(0).await;
+        cluster.served(0).await;
+        publish_to_each(&cluster, 230, EVENT_BYTES).await;
+        assert_eq!(cluster.snapshots(0).len(), 2);
+        fill(&cluster.places[0].disk, SEGMENT_BYTES / 2);
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        assert_eq!(cluster.snapshots(0).len(), left);
+
+        cluster.places[0].disk.set_capacity(1 << 40);
+        cluster.cut_power(0).await;
+        cluster.start(0).await;
+        cluster.served(0).await;
+        let channel = &cluster.channel_of_each_shard()[0];
+        assert_eq!(cluster.publish_to(0, channel, 1).await.ok(), Some(231));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_short_log_is_copied_once_and_only_where_it_fits() {
     // Bytes that are free, and that must be; the second disk is at the brim.
     for (free, free_min, fits) in [
@@ -103,7 +171,8 @@ async fn a_short_log_is_copied_once_and_only_where_it_fits() {
         (600_000, 4_000_000, false),
         (600_000, 700_000, false),
     ] {
-        let mut cluster = keeping(1, 1, 2);
+        // A snapshot would be as large as the short log.
+        let mut cluster = keeping(100, 1, 2);
         (cluster.keeping.snapshot_bytes, cluster.disk.free_min) = (6_000_000, free_min);
         cluster.start(0).await;
         cluster.served(0).await;

@@ -254,3 +254,18 @@ fn a_received_one_counts_once_it_is_installed() {
     assert_eq!(found.newest(GROUP).expect("the received one").index, 6);
     assert_eq!(found.older(GROUP), Some(1));
 }
+
+#[test]
+fn the_older_one_is_removed_on_request_and_the_newest_never() {
+    let disk = MemoryDisk::new();
+    let snapshots = open(&disk).expect("opens");
+    let held = put(&snapshots, 10, 30_000).expect("writes");
+    put(&snapshots, 20, 100).expect("writes");
+    for (least, older, files) in [(10, Some(10), 2), (11, None, 1), (21, None, 1)] {
+        snapshots.remove_older(GROUP, least);
+        assert_eq!((snapshots.older(GROUP), names(&disk).len()), (older, files));
+    }
+    assert_whole(&held, 30_000);
+    let opened = open(&disk).expect("opens");
+    assert_whole(&opened.newest(GROUP).expect("there"), 100);
+}
