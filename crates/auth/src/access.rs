@@ -24,6 +24,7 @@ use crate::{
     kept::Kept,
     keys::{KeySet, Keyring},
     lease::{Ended, Lease},
+    revocation_relay::RevocationRelay,
     served::Served,
     token::{Broken, LEEWAY, Rules, Token},
     upkeep::Upkeep,
@@ -118,19 +119,11 @@ impl Access {
         }
         // No token counts before that: it may be among them.
         inner.learn(None);
-        let listening = {
-            let inner = Arc::clone(inner);
-            async move {
-                let mut known = Revocations::NONE;
-                loop {
-                    let list = log.revocations(known).await;
-                    known = list.number();
-                    inner.learn(Some(list));
-                }
-            }
-        };
+        let inner = Arc::clone(inner);
+        let relay = RevocationRelay::new(log, move |list| inner.learn(Some(list)));
+        let (listening, relay) = (Arc::clone(&relay).run(), Arc::downgrade(&relay));
         tasks.push(env.spawn.spawn("revocations", Box::pin(listening)));
-        Upkeep(tasks)
+        Upkeep { tasks, relay }
     }
 
     /// Whether everybody may do everything.

@@ -16,6 +16,7 @@ mod keys;
 mod lease;
 mod mint;
 mod recall;
+mod revocation_relay;
 mod served;
 mod token;
 mod upkeep;

@@ -239,3 +239,32 @@ async fn a_session_goes_by_the_newest_token_that_still_counts_and_lasts() {
     assert!(replaces(&short, &newer));
     assert!(!replaces(&newer, &short));
 }
+
+#[tokio::test]
+async fn a_revocation_counts_at_once_on_request_and_is_one_change() {
+    let (env, clock) = machine();
+    let (key, public) = pair();
+    let config = AuthConfig::default();
+    let _slot = config
+        .keys
+        .add(halley_auth::KeySet::parse(&public).expect("a key"));
+    let (access, log) = (access(config, &env), Arc::new(Deciding::default()));
+    let upkeep = access.keep(Arc::clone(&log) as _);
+    until("the revocations", async || access.is_ready().ok()).await;
+    let token = key.sign(&minted(clock.now())).expect("signed");
+    let (refresh, before) = (upkeep.refresher(), access.changes());
+    let revocation = Revocation {
+        revoked: Revoked::Subject("anna".into(), clock.now()),
+        at: clock.now(),
+        kept_until: clock.now() + 1_000,
+    };
+    log.list
+        .send_modify(|list| Arc::make_mut(list).add(&revocation).expect("room"));
+    support::shown(&access, &token).expect("the task has not had its turn");
+    refresh();
+    support::shown(&access, &token).expect_err("revoked");
+    // Each change has all readers' rights checked again.
+    refresh();
+    tokio::task::yield_now().await;
+    assert_eq!(access.changes(), before + 1);
+}

@@ -299,6 +299,7 @@ impl Node {
         let hub = Hub::start(log.seam(), env.clone(), following);
         view.guarded(access.clone());
         let rights = access.keep(log.seam());
+        hub.before_events(rights.refresher());
         let sessions = settings.sessions_per_minute;
         let quotas = Quotas::with_sessions(settings.quotas, sessions, Arc::clone(&env.clock));
         hub.limit(quotas.clone());

@@ -156,6 +156,7 @@ impl Follower {
             log.current().await;
         }
         let is_current = stays_current && log.is_current();
+        self.shared.call_before_events();
         self.copy.receive(held_back.take().unwrap_or_default());
         if is_current {
             self.copy.note_current();

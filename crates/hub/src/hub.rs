@@ -4,6 +4,7 @@
 //! was opened on and ends with it.
 
 use std::{
+    fmt,
     pin::pin,
     sync::{Arc, Mutex, MutexGuard, OnceLock},
     time::Duration,
@@ -67,6 +68,7 @@ pub(crate) struct Shared {
     env: Env,
     config: HubConfig,
     quotas: OnceLock<Quotas>,
+    before_events: OnceLock<Callback>,
     posts: Posts,
     /// How many there are.
     readers: Gauge,
@@ -75,6 +77,14 @@ pub(crate) struct Shared {
     state: Mutex<State>,
     /// `state` has changed.
     changed: Notify,
+}
+
+struct Callback(Box<dyn Fn() + Send + Sync>);
+
+impl fmt::Debug for Callback {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Callback")
+    }
 }
 
 #[derive(Debug, Default)]
@@ -97,6 +107,7 @@ impl Hub {
             env,
             config,
             quotas: OnceLock::new(),
+            before_events: OnceLock::new(),
             posts: Posts::default(),
             readers: gauge!("halley_subscriptions"),
             opened: counter!("halley_subscribe_total", "result" => "ok"),
@@ -121,6 +132,12 @@ impl Hub {
     /// Clients have these quotas from now on. To be called once.
     pub fn limit(&self, quotas: Quotas) {
         let _set_once = self.0.shared.quotas.set(quotas);
+    }
+
+    /// From now on `call` runs just before readers can see each batch of the log, also one that was
+    /// [kept back](HubConfig::stays_current). It must be quick. To be called once.
+    pub fn before_events(&self, call: impl Fn() + Send + Sync + 'static) {
+        let _set_once = self.0.shared.before_events.set(Callback(Box::new(call)));
     }
 
     /// Everything that a client subscribes to passes here, before anything of it is begun: what it may not is refused.
@@ -246,6 +263,13 @@ impl Shared {
 
     pub(crate) fn env(&self) -> &Env {
         &self.env
+    }
+
+    /// Calls what [`Hub::before_events`] was given.
+    pub(crate) fn call_before_events(&self) {
+        if let Some(Callback(call)) = self.before_events.get() {
+            call();
+        }
     }
 
     pub(crate) fn config(&self) -> &HubConfig {

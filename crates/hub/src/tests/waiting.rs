@@ -73,6 +73,27 @@ async fn a_node_that_was_cut_off_learns_what_was_decided_before_it_passes_on_a_n
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_callback_runs_between_the_wait_for_decisions_and_the_events() {
+    let source = Source::new(1, 1);
+    let link = Link::to(&source);
+    let hub = hub(&link);
+    let mut reader = subscribe(&hub, &[channel("/a")], Since::Latest).await;
+    let second = std::sync::Mutex::new(subscribe(&hub, &[channel("/a")], Since::Latest).await);
+    nothing_comes(&mut reader).await;
+    let (tell, mut visible) = tokio::sync::mpsc::unbounded_channel();
+    hub.before_events(move || {
+        let _over = tell.send(second.lock().unwrap().take(ALL).unwrap().len());
+    });
+    link.cut_off(true);
+    source.publish("/a");
+    nothing_comes(&mut reader).await;
+    assert!(visible.is_empty());
+    link.cut_off(false);
+    assert_eq!(words(&read(&mut reader, 1).await), ["/a:1"]);
+    assert_eq!(visible.try_recv(), Ok(0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_node_that_holds_events_back_still_gives_up_what_nobody_reads() {
     let source = Source::new(1, 1);
     let link = Link::to(&source);
