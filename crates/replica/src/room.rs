@@ -238,7 +238,7 @@ impl DataRoom {
         };
         if self.looks >= every {
             self.has_quota = self.disk.may_have_quota(&self.data);
-            self.quota = self.try_quota(space, was_full)?;
+            self.quota = self.try_quota(space, inodes, was_full)?;
             self.looks = 0;
         }
         self.looks += 1;
@@ -311,7 +311,11 @@ impl DataRoom {
     }
 
     /// Finds out what a quota leaves of the room that is shown.
-    fn try_quota(&self, space: Space, was_full: bool) -> io::Result<Quota> {
+    fn try_quota(&self, space: Space, inodes: Option<Space>, was_full: bool) -> io::Result<Quota> {
+        // A trial makes a file, and would take a want of inodes for a quota.
+        if inodes.is_some_and(|inodes| inodes.available == 0) {
+            return Ok(self.quota);
+        }
         let least = self.trial(space, was_full);
         let brim = self.trial(space, false) / 4;
         let missing = ballast_size(self.bounds, space.total).saturating_sub(self.ballast);
@@ -498,9 +502,10 @@ mod tests {
         let mut judged = |bytes, inodes, quota| {
             room.quota = quota;
             let seen = room.judge(space(bytes), Some(space(inodes)), false);
-            (seen.lacks_bytes(), seen.room_for_log(MB, 4 * MB))
+            assert_eq!(seen.lacks_bytes(), bytes < GB);
+            (seen.takes_new_files(), seen.room_for_log(MB, 4 * MB))
         };
-        assert_eq!(judged(GB, GB, Quota::Enough), (false, u64::MAX));
+        assert_eq!(judged(GB, GB, Quota::Enough), (true, u64::MAX));
         assert_eq!(judged(9 * MB, GB, Quota::Enough), (true, 8 * MB));
         assert_eq!(judged(9 * MB, 1_000, Quota::Enough), (true, 8 * MB));
         assert_eq!(judged(9 * MB, 0, Quota::Enough), (false, MB));
@@ -518,8 +523,16 @@ mod tests {
         };
         for (left, found) in [(MB, Quota::Enough), (MB / 2, Quota::Below(10 * MB))] {
             disk.set_quota(Some(left));
-            assert_eq!(room.try_quota(space, true).ok(), Some(found));
+            assert_eq!(room.try_quota(space, None, true).ok(), Some(found));
         }
+        let no_inodes = Some(Space {
+            available: 0,
+            ..space
+        });
+        assert_eq!(
+            room.try_quota(space, no_inodes, true).ok(),
+            Some(Quota::Enough)
+        );
     }
 
     #[test]

@@ -221,7 +221,7 @@ impl Node {
     /// On a full disk, begins one snapshot before it is due, if that fits and frees more than it takes; whether it did.
     async fn snapshot_early(&self) -> bool {
         let seen = *held(&self.disk_seen);
-        if !seen.lacks_bytes() || self.ground.bookings.bytes() > 0 {
+        if !seen.lacks_bytes() || !seen.takes_new_files() || self.ground.bookings.bytes() > 0 {
             return false;
         }
         let segment = self.config.keeping.segment_bytes;

@@ -25,11 +25,14 @@ pub(crate) struct Seen {
 }
 
 impl Seen {
-    /// Whether the disk is full for want of bytes, and new files can use those that are free.
-    pub(crate) fn lacks_bytes(&self) -> bool {
+    /// Whether the disk is full, and nothing is scarcer than its bytes.
+    pub(crate) const fn lacks_bytes(&self) -> bool {
         matches!(self.scarce, Some(Scarce::Bytes { .. }))
-            && self.by_quota == Fill::Free
-            && self.by_inodes != Fill::Brim
+    }
+
+    /// Whether new files can use the bytes that are free.
+    pub(crate) fn takes_new_files(&self) -> bool {
+        self.by_quota == Fill::Free && self.by_inodes != Fill::Brim
     }
 
     /// Bytes that a log may still take which has so many unused `in_its_files`, and grows by a `segment` at a time.
