@@ -9,6 +9,8 @@ import org.cometd.server.ext.AcknowledgedMessagesExtension;
 import org.cometd.server.http.jakarta.CometDServlet;
 import org.eclipse.jetty.ee10.servlet.ServletContextHandler;
 import org.eclipse.jetty.ee10.servlet.ServletHolder;
+import org.eclipse.jetty.server.HttpConfiguration;
+import org.eclipse.jetty.server.HttpConnectionFactory;
 import org.eclipse.jetty.server.Server;
 import org.eclipse.jetty.server.ServerConnector;
 import org.eclipse.jetty.util.ajax.JSON;
@@ -30,7 +32,10 @@ public final class Comet {
 
   public static void main(String[] arguments) throws Exception {
     Server server = new Server();
-    ServerConnector connector = new ServerConnector(server);
+    HttpConfiguration http = new HttpConfiguration();
+    // Each connection has such a cache. JAVA_TOOL_OPTIONS=-DheaderCacheSize=0 turns it off.
+    http.setHeaderCacheSize(Integer.getInteger("headerCacheSize", http.getHeaderCacheSize()));
+    ServerConnector connector = new ServerConnector(server, new HttpConnectionFactory(http));
     connector.setHost("127.0.0.1");
     connector.setAcceptQueueSize(4096);
     connector.setIdleTimeout(3_600_000);

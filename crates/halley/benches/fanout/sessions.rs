@@ -148,24 +148,8 @@ fn take_quiet_turns(
 
 /// What a reader costs, and a delivery to it.
 fn clients(options: &Options, clients: &str, sides: &[Side]) -> io::Result<Measured> {
-    let (mut sittings, mut more, mut bytes) = (Vec::new(), Vec::new(), Vec::new());
-    for side in sides {
-        let (users, before) = gather(side, "many", USERS)?;
-        let (others, after) = gather(side, "more", options.readers)?;
-        bytes.push(vec![
-            after.saturating_sub(before) as f64 / f64::from(options.readers),
-        ]);
-        sittings.push(users);
-        more.push(others);
-    }
-    let others = thousands(options.readers);
-    table::row(&format!("memory each, {others} more"), " B", &bytes);
-    let turns = take_quiet_turns(options.pairs, sides, |side| {
-        more[side].turn(|_, crowd| crowd.closed(1, options.time))
-    })?;
-    let rate = figures(&turns, Turn::rate);
-    table::row(&format!("deliveries/s, {others} {clients}"), "", &rate);
-    drop(more);
+    let users = sides.iter().map(|side| Ok(gather(side, "many", USERS)?.0));
+    let mut sittings = users.collect::<io::Result<Vec<_>>>()?;
     let what = format!("{} {clients}", thousands(USERS));
     let turns = take_quiet_turns(options.pairs, sides, |side| {
         sittings[side].turn(|_, crowd| crowd.closed(1, options.time))
@@ -181,6 +165,23 @@ fn clients(options: &Options, clients: &str, sides: &[Side]) -> io::Result<Measu
     table::row(&paced, " %", &share);
     let median = |turn: &Turn| turn.crowds[0].1.delays.percentile(0.5).as_secs_f64() * 1e3;
     table::row("… delivery, p50", " ms", &figures(&turns, median));
+    // Last, because a server has work with so many sessions for long after their readers have gone.
+    let (mut more, mut bytes) = (Vec::new(), Vec::new());
+    for side in sides {
+        let before = side.process.settled_memory()?.proportional;
+        let (others, after) = gather(side, "more", options.readers)?;
+        bytes.push(vec![
+            after.saturating_sub(before) as f64 / f64::from(options.readers),
+        ]);
+        more.push(others);
+    }
+    let others = thousands(options.readers);
+    table::row(&format!("memory each, {others} more"), " B", &bytes);
+    let turns = take_quiet_turns(options.pairs, sides, |side| {
+        more[side].turn(|_, crowd| crowd.closed(1, options.time))
+    })?;
+    let rate = figures(&turns, Turn::rate);
+    table::row(&format!("deliveries/s, {others} {clients}"), "", &rate);
     Ok(Measured {
         bytes,
         cost,
