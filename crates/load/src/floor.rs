@@ -124,6 +124,8 @@ struct Server {
     /// By file number, so that an event finds its stream: the socket, and the place of its channel. 8 bytes each.
     streams: Vec<Option<(TcpStream, u32)>>,
     channels: Vec<Channel>,
+    /// The places of those that have frames.
+    pending: Vec<u32>,
     /// Where each channel is.
     places: BTreeMap<Vec<u8>, u32>,
     /// Who has not asked for a stream, and what they have said of their next request.
@@ -159,11 +161,11 @@ impl Server {
             from += request.bytes;
             let place = self.place(request.path);
             if request.is_publish {
-                frame(
-                    request.body,
-                    frame_bytes,
-                    &mut self.channels[place as usize].frames,
-                );
+                let frames = &mut self.channels[place as usize].frames;
+                if frames.is_empty() {
+                    self.pending.push(place);
+                }
+                frame(request.body, frame_bytes, frames);
                 answers.extend_from_slice(TAKEN);
             } else {
                 answers.extend_from_slice(OPENING);
@@ -205,11 +207,8 @@ impl Server {
 
     /// Writes what has come to every reader of its channel. One that does not take it whole is cut off, which it notices.
     fn pass(&mut self) {
-        for channel in self
-            .channels
-            .iter_mut()
-            .filter(|channel| !channel.frames.is_empty())
-        {
+        for place in self.pending.drain(..) {
+            let channel = &mut self.channels[place as usize];
             let frames = &channel.frames;
             channel.readers.retain(|reader| {
                 let stream = &mut self.streams[*reader as usize];

@@ -44,23 +44,20 @@ pub(crate) fn acks(options: &Options) -> io::Result<()> {
     Ok(())
 }
 
-/// A small channel while a large one is being served.
+/// A small channel while a large one is being served, at two rates: the higher one overloads some servers.
 pub(crate) fn small(options: &Options) -> io::Result<()> {
-    let plan = [
-        (shape("large", 1, 15_000, 16), 5.0),
-        (shape("small", 1, 10, 64), 20.0),
-    ];
-    let turns = paced(options, &plan)?;
-    for (crowd, what) in [
-        (
-            1,
-            "delivery to 10 readers while 15,000 others get 5 events/s",
-        ),
-        (0, "… to those others"),
-    ] {
-        percentiles(what, &turns, move |turn| {
-            turn.crowds[crowd].1.delays.clone()
-        });
+    for rate in [2.0, 5.0] {
+        let plan = [
+            (shape("large", 1, 15_000, 16), rate),
+            (shape("small", 1, 10, 64), 20.0),
+        ];
+        let turns = paced(options, &plan)?;
+        let to_few = format!("delivery to 10 readers while 15,000 others get {rate} events/s");
+        for (crowd, what) in [(1, to_few.as_str()), (0, "… to those others")] {
+            percentiles(what, &turns, move |turn| {
+                turn.crowds[crowd].1.delays.clone()
+            });
+        }
     }
     Ok(())
 }
@@ -90,7 +87,7 @@ pub(crate) fn many(options: &Options) -> io::Result<()> {
     Ok(())
 }
 
-/// Follows `plan` at every server in turn.
+/// Follows `plan` at every server in turn; a first turn of each does not count.
 fn paced(options: &Options, plan: &Plan) -> io::Result<Vec<Vec<Turn>>> {
     let sides = Side::all()?;
     let mut sittings = Vec::new();
@@ -100,6 +97,9 @@ fn paced(options: &Options, plan: &Plan) -> io::Result<Vec<Vec<Turn>>> {
             servers: vec![side.process],
             crowds: plan.iter().map(gather).collect::<io::Result<_>>()?,
         });
+    }
+    for sitting in &mut sittings {
+        sitting.turn(|number, crowd| crowd.open(plan[number].1, options.time))?;
     }
     // Long enough for some hundred publishes, of which a hundredth is one at least.
     let time = options.time * 4;

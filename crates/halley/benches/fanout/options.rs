@@ -51,9 +51,9 @@ impl Options {
         Ok(options)
     }
 
-    /// Rounds of what needs no more than a median.
+    /// Rounds of what needs no more than a median: three at least, unless fewer were asked for.
     pub(crate) fn few(&self) -> usize {
-        self.pairs.div_ceil(5)
+        self.pairs.div_ceil(5).max(3).min(self.pairs)
     }
 
     /// Whether the row `name` was asked for; without a name, all are.

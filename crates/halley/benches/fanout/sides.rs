@@ -8,7 +8,7 @@ use crate::{
     comet::Comet,
     crowd::{Crowd, Shape},
     nchan::{self, Nchan},
-    support::{Announced, Dev},
+    support::{Announced, Dev, measured},
 };
 
 /// The core of servers.
@@ -47,7 +47,10 @@ impl Side {
 
     /// One durable replica, and behind it `edges` edges, all on one core.
     pub(crate) fn cluster(edges: u16) -> io::Result<Vec<Self>> {
-        let dev = Rc::new(on_core(SERVER, || Dev::start(1, edges, &["--no-stocks"]))?);
+        // Else its signs of life take the core during the other servers' turns.
+        let settings = [("HALLEY_HTTP_KEEPALIVE_SECONDS", "30")];
+        let start = || Dev::start_with(&measured(), (1, edges), &["--no-stocks"], &settings);
+        let dev = Rc::new(on_core(SERVER, start)?);
         let node = |node: &Announced| Self {
             server: node.http,
             process: Process { pid: node.pid },

@@ -129,7 +129,13 @@ impl Dev {
         Self::start(1, 0, &["--no-stocks", "--data", data])
     }
 
-    fn start_with(program: &OsStr, nodes: (u16, u16), more: &[&str], own: &[(&str, &str)]) -> Self {
+    /// So many replicas and edges of `program`, with `more` arguments and `own` variables.
+    pub(crate) fn start_with(
+        program: &OsStr,
+        nodes: (u16, u16),
+        more: &[&str],
+        own: &[(&str, &str)],
+    ) -> Self {
         // Settings of nodes may be given to a benchmark; its own are none, and a node refuses what it does not know.
         let given: Vec<(String, String)> = std::env::vars()
             .filter(|(name, _)| name.starts_with("HALLEY_") && !name.starts_with("HALLEY_BENCH_"))
