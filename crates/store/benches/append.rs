@@ -144,12 +144,11 @@ impl Sled {
     fn once(&mut self, batch: usize) -> Duration {
         let entry = [b'x'; ENTRY_BYTES];
         let begin = Instant::now();
-        let mut changes = sled::Batch::default();
         for _ in 0..batch {
-            changes.insert(&self.next.to_be_bytes(), &entry[..]);
+            let key = self.next.to_be_bytes();
+            self.database.insert(key, &entry[..]).unwrap();
             self.next += 1;
         }
-        self.database.apply_batch(changes).unwrap();
         self.database.flush().unwrap();
         self.file.sync_data().unwrap();
         begin.elapsed()
@@ -168,9 +167,14 @@ fn compare((log, plain, sled): (&mut Log, &mut Plain, &mut Sled), count: usize, 
     let bytes = vec![b'x'; batch * ENTRY_BYTES];
     let (mut by_log, mut by_plain, mut by_sled) = (Vec::new(), Vec::new(), Vec::new());
     for round in 0..count {
-        by_plain.push(plain.once(&bytes));
-        by_log.push(log.once(batch));
-        by_sled.push(sled.once(batch));
+        // Each follows each of the others equally often: a sync also pays for what the one before left to do.
+        for side in [[0, 1, 2], [0, 2, 1]][round % 2] {
+            match side {
+                0 => by_plain.push(plain.once(&bytes)),
+                1 => by_log.push(log.once(batch)),
+                _ => by_sled.push(sled.once(batch)),
+            }
+        }
         if round % 500 == 499 {
             log.purge();
         }
