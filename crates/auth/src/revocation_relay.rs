@@ -32,27 +32,32 @@ impl RevocationRelay {
         loop {
             let list = self.log.revocations(known).await;
             let mut last = self.last();
-            let list = self.other_than(Revocations::NONE).unwrap_or(list);
+            let list = self.newest().unwrap_or(list);
             known = list.number();
-            if last.as_ref().is_none_or(|last| !Arc::ptr_eq(last, &list)) {
-                (self.learn)(Arc::clone(last.insert(list)));
-            }
+            self.pass_on(list, &mut last);
         }
     }
 
     /// Passes on a new list now, without waiting for [`Self::run`] to have its turn.
     pub(crate) fn refresh(&self) {
         let mut last = self.last();
-        let known = last.as_ref().map_or(Revocations::NONE, |it| it.number());
-        if let Some(list) = self.other_than(known) {
-            (self.learn)(Arc::clone(last.insert(list)));
+        if let Some(list) = self.newest() {
+            self.pass_on(list, &mut last);
         }
     }
 
-    /// The log's list, if it has one of another number.
-    fn other_than(&self, known: u64) -> Option<Arc<Revocations>> {
+    fn pass_on(&self, list: Arc<Revocations>, last: &mut Option<Arc<Revocations>>) {
+        // Not by its number, which the list of another cluster may have too.
+        let is_same = |last: Arc<Revocations>| Arc::ptr_eq(&last, &list) || last == list;
+        if !last.replace(Arc::clone(&list)).is_some_and(is_same) {
+            (self.learn)(list);
+        }
+    }
+
+    /// The log's list, if it has one.
+    fn newest(&self) -> Option<Arc<Revocations>> {
         // Else a task that has run for long may be told to wait for what is there.
-        tokio::task::unconstrained(self.log.revocations(known)).now_or_never()
+        tokio::task::unconstrained(self.log.revocations(Revocations::NONE)).now_or_never()
     }
 
     fn last(&self) -> MutexGuard<'_, Option<Arc<Revocations>>> {

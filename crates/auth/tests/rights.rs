@@ -267,4 +267,16 @@ async fn a_revocation_counts_at_once_on_request_and_is_one_change() {
     refresh();
     tokio::task::yield_now().await;
     assert_eq!(access.changes(), before + 1);
+
+    // The list of another cluster, with the same number.
+    let revocation = Revocation {
+        revoked: Revoked::Subject("ben".into(), clock.now()),
+        ..revocation
+    };
+    log.list.send_modify(|list| {
+        *list = Arc::default();
+        Arc::make_mut(list).add(&revocation).expect("room");
+    });
+    refresh();
+    support::shown(&access, &token).expect("not revoked there");
 }

@@ -48,8 +48,8 @@ pub(super) struct Current {
 
 #[derive(Debug, Default)]
 struct State {
-    /// When the last question was asked that a current upstream has answered.
-    since: Option<Duration>,
+    /// When the last question was asked that a current upstream has answered, and of which cluster.
+    since: Option<(Duration, Cluster)>,
     /// What was revoked last, and by which cluster.
     revocations: Option<(Cluster, Arc<Revocations>)>,
     /// The upstream has not answered the last question, or was not current.
@@ -104,8 +104,8 @@ impl Current {
 
     /// Whether this node knows what was decided a moment ago.
     pub(super) fn is(&self, link: &Link) -> bool {
-        let now = link.env().clock.monotonic();
-        let lately = |since: Duration| now <= since + limits::CURRENT_FOR;
+        let (now, cluster) = (link.env().clock.monotonic(), link.cluster());
+        let lately = |(since, of)| now <= since + limits::CURRENT_FOR && Some(of) == cluster;
         !self.is_wanted.load(Ordering::Acquire) || self.state().since.is_some_and(lately)
     }
 
@@ -154,7 +154,7 @@ impl Current {
                     let mut state = self.state();
                     state.learn(cluster, revocations);
                     if is_current {
-                        state.since = Some(asked);
+                        state.since = Some((asked, cluster));
                     }
                     is_current
                 }

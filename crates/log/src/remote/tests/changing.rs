@@ -83,6 +83,25 @@ async fn as_many_revocations_of_another_cluster_are_others() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_edge_is_current_only_with_the_revocations_of_its_new_cluster() {
+    let (log, links) = linked(&[1]);
+    links[0].replace(Some(revoking(1, &["old"])));
+    log.keep_current();
+    log.current().await;
+    let before = log.cluster();
+    links[0].replace(Some(revoking(2, &["new"])));
+    let changing = async {
+        while log.cluster() == before {
+            let _finds_out = log.barrier(SHARD, ms(100)).await;
+            sleep(ms(1)).await;
+        }
+        log.current().await;
+    };
+    timeout(ms(20_000), changing).await.expect("in time");
+    assert!(log.revocations(0).await.cover(Some("new"), None, 9));
+}
+
+#[tokio::test(start_paused = true)]
 async fn short_deadlines_make_an_edge_leave_only_an_upstream_that_is_silent() {
     for (delay, publishes, kept) in [
         (400, false, 0),
