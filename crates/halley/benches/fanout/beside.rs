@@ -62,18 +62,19 @@ pub(crate) fn small(options: &Options) -> io::Result<()> {
     Ok(())
 }
 
-/// The same deliveries a second by one large channel and by many small ones.
+/// The same deliveries a second by one large channel and by many small ones; and half as many, which leaves the core some room.
 pub(crate) fn many(options: &Options) -> io::Result<()> {
-    for (channels, readers) in [(1, 15_000), (1_500, 10)] {
+    for (channels, readers, rate) in [(1, 15_000, 2), (1_500, 10, 2), (1_500, 10, 1)] {
         let plan = [(
             shape("many", channels, readers, 16),
-            2.0 * f64::from(channels),
+            f64::from(rate * channels),
         )];
         let turns = paced(options, &plan)?;
         let what = format!(
-            "{} × {} readers, 30,000 deliveries/s",
+            "{} × {} readers, {} deliveries/s",
             thousands(channels),
-            thousands(readers)
+            thousands(readers),
+            thousands(rate * channels * readers)
         );
         table::row(
             &format!("CPU a delivery, {what}"),
