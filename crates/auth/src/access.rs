@@ -404,6 +404,20 @@ impl Access {
         }
     }
 
+    /// Whether the token of `caller` has not ended, and reading `wanted` is granted or left to a hook, which is not asked.
+    #[must_use]
+    pub fn could_read(&self, caller: &Caller, wanted: &Interest) -> bool {
+        let Some(inner) = &self.0 else { return true };
+        self.left(caller).is_ok()
+            && (inner.hook.is_some() || inner.grants(caller).cover(Verb::Subscribe, wanted))
+    }
+
+    /// Why the token of `caller` lets it read no longer, if that is so.
+    #[must_use]
+    pub fn ended(&self, caller: &Caller) -> Option<Ended> {
+        self.left(caller).err()
+    }
+
     /// How long the token of `caller` is still good, if it has one.
     pub(crate) fn left(&self, caller: &Caller) -> Result<Option<Duration>, Ended> {
         let (Some(inner), Some(token)) = (&self.0, caller.token()) else {

@@ -69,17 +69,19 @@ impl Lease {
 
     /// Whether it lasts for now, as far as that is known without asking anybody. Costs nothing while nothing has changed.
     pub fn lasts(&mut self, now: Duration) -> bool {
-        if self.due <= now {
-            return false;
-        }
+        now < self.due && !self.is_revoked()
+    }
+
+    /// Whether keys or revocations have changed, and its token counts no more.
+    pub fn is_revoked(&mut self) -> bool {
         let changes = self.access.changes();
         if changes != self.seen {
             if self.access.left(&self.caller).is_err() {
-                return false;
+                return true;
             }
             self.seen = changes;
         }
-        true
+        false
     }
 
     /// Looks at it, and asks the hook again where its answers are over.

@@ -470,7 +470,9 @@ impl HeldPoll {
             };
             let news = vigil.news(front).await;
             let polling = &poll.question.polling;
-            if let Some(given) = vigil.given(front, news, polling.is_data_only())? {
+            if let Some(given) =
+                vigil.given(front, polling.caller(), news, polling.is_data_only())?
+            {
                 return Ok(given);
             }
             Box::pin(polling.end(front, &poll.reader, vigil)).await

@@ -113,11 +113,23 @@ impl<M: Numbered> Cohort<M> {
     /// # Errors
     /// [`EndReason`]: all must leave.
     pub fn take(&mut self, budget: Budget) -> Result<Vec<Delivery>, EndReason> {
+        self.take_if(budget, &mut || true)
+    }
+
+    /// The same by [`Subscription::take_if`]. What was [read ahead](Cohort::read_ahead) is given without asking `may`.
+    ///
+    /// # Errors
+    /// As `take`.
+    pub fn take_if(
+        &mut self,
+        budget: Budget,
+        may: &mut dyn FnMut() -> bool,
+    ) -> Result<Vec<Delivery>, EndReason> {
         if self.is_writing() {
             return Ok(Vec::new());
         }
         let Some(ahead) = self.ahead.take() else {
-            return self.subscription.take(budget);
+            return self.subscription.take_if(budget, may);
         };
         self.subscription = ahead.behind;
         ahead.taken

@@ -107,9 +107,14 @@ impl ShardCopy {
         self.current.fetch_max(head.get(), Ordering::AcqRel);
     }
 
+    /// The head that it had then.
+    pub(crate) fn current_head(&self) -> Revision {
+        Revision::new(self.current.load(Ordering::Acquire))
+    }
+
     /// Whether there are events in `batch` that came since then.
     pub(crate) fn is_newer(&self, batch: &[Down]) -> bool {
-        let current = Revision::new(self.current.load(Ordering::Acquire));
+        let current = self.current_head();
         let newest = batch.iter().filter_map(|down| match down {
             Down::Window { events, .. } => events.last().map(|event| event.revision()),
             Down::Changes(changes) => changes.list.iter().rev().find_map(|change| match change {

@@ -107,7 +107,7 @@ impl Follower {
     }
 
     async fn follow(&self, following: &mut dyn Following, moved: &mut bool) -> Over {
-        let mut held_back = None;
+        let (mut held_back, mut awaits_current) = (None, false);
         loop {
             let (turnover, due) = self.copy.turn_over();
             if turnover.overgrown {
@@ -123,9 +123,14 @@ impl Follower {
             tokio::select! {
                 biased;
                 taken = self.take(following, &mut held_back) => match taken {
-                    Ok(()) => *moved = true,
+                    Ok(was_outdated) => (*moved, awaits_current) = (true, was_outdated),
                     Err(over) => return over,
                 },
+                // In a quiet shard no later batch would note it.
+                () = async { self.shared.log().current().await }, if awaits_current => {
+                    self.copy.note_current();
+                    awaits_current = false;
+                }
                 () = self.copy.work() => {}
                 () = self.due(due) => {}
             }
@@ -133,27 +138,25 @@ impl Follower {
     }
 
     /// Gives the copy its next batch. Where this node was cut off, one with events that came meanwhile is `held_back` until the
-    /// node knows what else has. Cancel-safe, so that interests are given up in that time too.
+    /// node knows what else has. Cancel-safe, so that interests are given up in that time too. True where the node was not current
+    /// when the copy got it.
     async fn take(
         &self,
         following: &mut dyn Following,
         held_back: &mut Option<Vec<Down>>,
-    ) -> Result<(), Over> {
+    ) -> Result<bool, Over> {
         let (log, stays_current) = (self.shared.log(), self.shared.config().stays_current);
         if held_back.is_none() {
             let batch = following.next().await;
             // The log changes its cluster before it lets anything of the new one through.
-            if log
-                .cluster()
-                .is_some_and(|now| now != self.cluster.cluster())
-            {
-                return Err(Over::OtherCluster);
-            }
+            self.check_cluster()?;
             *held_back = Some(batch.map_err(Over::Ended)?);
         }
         let is_newer = |batch| self.copy.is_newer(batch);
         if stays_current && !log.is_current() && held_back.as_deref().is_some_and(is_newer) {
             log.current().await;
+            // The decisions of another one say nothing about these events.
+            self.check_cluster()?;
         }
         let is_current = stays_current && log.is_current();
         self.shared.call_before_events();
@@ -161,7 +164,14 @@ impl Follower {
         if is_current {
             self.copy.note_current();
         }
-        Ok(())
+        Ok(stays_current && !is_current)
+    }
+
+    fn check_cluster(&self) -> Result<(), Over> {
+        match self.shared.log().cluster() {
+            Some(now) if now != self.cluster.cluster() => Err(Over::OtherCluster),
+            _ => Ok(()),
+        }
     }
 
     fn due(&self, due: Option<Duration>) -> BoxFuture<'static, ()> {

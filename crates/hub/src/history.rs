@@ -35,6 +35,8 @@ pub struct History {
     cluster: Cluster,
     shard: ShardId,
     start: HistoryStart,
+    /// When the asker's patience ends, on the monotonic clock.
+    due: Duration,
 }
 
 /// Why there is no answer.
@@ -97,6 +99,7 @@ impl Hub {
     /// [`HistoryError`]
     pub async fn history(&self, asked: HistoryRequest) -> Result<History, HistoryError> {
         let log = self.log();
+        let due = (self.shared().env().clock.monotonic()).saturating_add(asked.patience);
         let cluster = tokio::select! {
             biased;
             cluster = log.formed() => cluster,
@@ -147,7 +150,40 @@ impl Hub {
             cluster,
             shard,
             start,
+            due,
         })
+    }
+
+    /// Does for `history` what is done before subscriptions get events: [keeps it back](crate::HubConfig::stays_current) within its
+    /// patience, and runs the [callback](Hub::before_events). A right that can be revoked is to be checked after it. Cancel-safe.
+    ///
+    /// # Errors
+    /// `Behind`
+    pub async fn await_decisions(&self, history: &History) -> Result<(), HistoryError> {
+        let (shared, log) = (self.shared(), self.log());
+        if shared.config().stays_current && !log.is_current() {
+            let copies = shared
+                .current()
+                .filter(|it| it.cluster() == history.cluster);
+            let copy = copies.as_ref().and_then(|it| it.shard(history.shard));
+            let head = copy.map_or(Revision::ZERO, |copy| copy.current_head());
+            let is_newer = |item: &Item<Arc<Event>>| matches!(item, Item::Event(event) if event.revision() > head);
+            if history.items.iter().any(is_newer) {
+                let clock = &shared.env().clock;
+                let left = history.due.saturating_sub(clock.monotonic());
+                tokio::select! {
+                    biased;
+                    () = log.current() => {}
+                    () = clock.sleep(left) => return Err(HistoryError::Behind),
+                }
+            }
+        }
+        shared.call_before_events();
+        match log.cluster() {
+            // Its decisions say nothing about these events.
+            Some(other) if other != history.cluster => Err(HistoryError::Behind),
+            _ => Ok(()),
+        }
     }
 
     /// Refuses a place that this node did not reach in time, and that the shard's leader has not reached either.

@@ -174,6 +174,19 @@ impl Subscription {
     /// # Errors
     /// [`EndReason`], then and ever after; the cursor stays good.
     pub fn take(&mut self, budget: Budget) -> Result<Vec<Delivery>, EndReason> {
+        self.take_if(budget, &mut || true)
+    }
+
+    /// The same for a reader whose right may end at any moment. `may` is asked after items were found in a shard, so it knows of
+    /// whatever happened before they came. Items that it refuses stay for the next reading, and `ready` does not wait then.
+    ///
+    /// # Errors
+    /// As `take`.
+    pub fn take_if(
+        &mut self,
+        budget: Budget,
+        may: &mut dyn FnMut() -> bool,
+    ) -> Result<Vec<Delivery>, EndReason> {
         if let Some(end) = self.ended() {
             return Err(end);
         }
@@ -194,7 +207,9 @@ impl Subscription {
             seen += 1;
             match self.parts[index].take(left, &self.signal) {
                 Taken::Behind => behind = true,
-                Taken::Items { before, items, .. } if overdraws(&items, budget, left) => {
+                Taken::Items { before, items, .. }
+                    if overdraws(&items, budget, left) || (!items.is_empty() && !may()) =>
+                {
                     self.parts[index].put_back(before);
                     self.start_with(index);
                     more = true;

@@ -19,6 +19,7 @@ mod stopping;
 mod stream;
 mod subscribe;
 mod tls;
+mod tokens;
 
 use std::{sync::Arc, time::Duration};
 

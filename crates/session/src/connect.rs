@@ -13,8 +13,8 @@ use std::{sync::Arc, time::Duration};
 use halley_hub::{SubscribeError, Told};
 use halley_log::LogError;
 use halley_shard::{
-    Budget, ClientAddress, Given, Places, Received, Revision, SessionChange, SessionOutcome,
-    limits::REQUEST_BYTES_MAX,
+    Budget, ClientAddress, Given, Places, Received, Revision, Session, SessionChange,
+    SessionOutcome, limits::REQUEST_BYTES_MAX,
 };
 
 use crate::{
@@ -96,6 +96,8 @@ pub struct Connecting {
     /// Whether this node's own word counts for what the client was given last.
     pub(crate) word: OwnWord,
     pub(crate) is_answered: bool,
+    /// Its session, as that was when events were last read for an answer.
+    read_for: Option<Arc<Session>>,
     /// If its client goes, the log is to remember where that was, behind what it has.
     pub(crate) leaves_behind: Option<Received>,
 }
@@ -189,6 +191,7 @@ impl Sessions {
             is_known: false,
             word: OwnWord::default(),
             is_answered: false,
+            read_for: None,
             leaves_behind: None,
         })
     }
@@ -212,6 +215,12 @@ impl Connecting {
                 return answered;
             }
         }
+    }
+
+    /// Its session, as that was when the events of its answer were read.
+    #[must_use]
+    pub fn read_for(&self) -> Option<Arc<Session>> {
+        self.read_for.clone()
     }
 
     /// This is what it is answered with.
@@ -311,6 +320,7 @@ impl Connecting {
             begin.as_of = self.sessions.starts(&interests).await?;
         }
         if self.is_repeat(&record) {
+            self.read_for.clone_from(&record.session);
             let answered = Box::pin(self.answer_again(&record, &begin)).await?;
             return Ok(answered.map_or_else(|| Ok(Begun::overtaken(record)), Err));
         }
@@ -373,6 +383,7 @@ impl Connecting {
         if !self.knows(&record, &mut place).await? {
             return Ok(None);
         }
+        self.read_for.clone_from(&record.session);
         let mut answered = Answered {
             given,
             again: begin.again,

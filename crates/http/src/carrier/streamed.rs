@@ -268,7 +268,8 @@ impl Reader {
             {
                 return Some(self.ending(ended.as_str(), None));
             }
-            match self.subscription.take(STREAM_BUDGET) {
+            let mut may = || !self.lease.as_deref_mut().is_some_and(Lease::is_revoked);
+            match self.subscription.take_if(STREAM_BUDGET, &mut may) {
                 Ok(deliveries) if !deliveries.is_empty() => return Some(self.encode(&deliveries)),
                 Ok(_) => {
                     self.caught_up = true;

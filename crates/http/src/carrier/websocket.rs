@@ -218,7 +218,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
             // One after the other: what nobody reads is not taken for all of them.
             let (mut last, are_settled) = (None, self.readings.are_settled());
             while (are_settled || self.may_read())
-                && let Some((id, messages)) = self.readings.take(last)
+                && let Some((id, messages)) = self.readings.take(last, &self.who.caller)
             {
                 for message in messages {
                     self.tell(message).await?;

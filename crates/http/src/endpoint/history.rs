@@ -46,6 +46,10 @@ pub(crate) async fn history(
         patience: front.config().history_time,
     };
     let history = front.hub().history(asked).await?;
+    if who.caller.has_token() {
+        front.hub().await_decisions(&history).await?;
+        front.access().is_good(&who.caller)?;
+    }
     let known = joined(&parts.headers, &IF_NONE_MATCH);
     Ok(answer(
         front,

@@ -99,7 +99,7 @@ impl Polling {
         reader: &Reader,
         vigil: Vigil,
     ) -> Result<Given, Reject> {
-        vigil.end(front, &self.asked_by(reader)).await
+        vigil.end(front, &self.caller, &self.asked_by(reader)).await
     }
 
     fn asked_by(&self, reader: &Reader) -> Asked {
@@ -136,6 +136,11 @@ impl Polling {
             Some(next_ms) => telling(answer, next_ms),
             None => answer,
         }
+    }
+
+    /// Who asks.
+    pub(crate) fn caller(&self) -> &Caller {
+        &self.caller
     }
 
     /// Whether the token that was shown with it is still good.
@@ -232,9 +237,9 @@ pub(crate) async fn give(front: &Front, caller: &Caller, asked: &Asked) -> Resul
         Begun::Given(given) => Ok(given),
         Begun::Waits(mut vigil) => {
             let news = vigil.news(front).await;
-            match vigil.given(front, news, asked.wanted.data_only)? {
+            match vigil.given(front, caller, news, asked.wanted.data_only)? {
                 Some(given) => Ok(given),
-                None => Box::pin(vigil.end(front, asked)).await,
+                None => Box::pin(vigil.end(front, caller, asked)).await,
             }
         }
     }
@@ -261,8 +266,10 @@ async fn begin(front: &Front, caller: &Caller, asked: &Asked) -> Result<Begun, R
             held,
             ends,
         })),
-        Ok(once::Begun::Given(given)) => answered(front, &mut held, Ok(given)).map(Begun::Given),
-        Err(failure) => answered(front, &mut held, Err(failure)).map(Begun::Given),
+        Ok(once::Begun::Given(given)) => {
+            answered(front, caller, &mut held, Ok(given)).map(Begun::Given)
+        }
+        Err(failure) => answered(front, caller, &mut held, Err(failure)).map(Begun::Given),
     }
 }
 
@@ -304,20 +311,22 @@ impl Vigil {
     pub(crate) fn given(
         &mut self,
         front: &Front,
+        caller: &Caller,
         news: Result<Option<Arc<News>>, Ended>,
         data_only: bool,
     ) -> Result<Option<Given>, Reject> {
         let given = match news {
             Ok(news) => news.and_then(|news| once::shared(front, news, data_only)),
             Err(ended) => {
-                return answered(front, &mut self.held, Err(Failure::Over(ended))).map(Some);
+                return answered(front, caller, &mut self.held, Err(Failure::Over(ended)))
+                    .map(Some);
             }
         };
-        let given = given.map(|given| answered(front, &mut self.held, Ok(given)));
+        let given = given.map(|given| answered(front, caller, &mut self.held, Ok(given)));
         given.transpose()
     }
 
-    async fn end(self, front: &Front, asked: &Asked) -> Result<Given, Reject> {
+    async fn end(self, front: &Front, caller: &Caller, asked: &Asked) -> Result<Given, Reject> {
         let Self {
             lookout,
             over,
@@ -336,16 +345,19 @@ impl Vigil {
             ended = over => Err(Failure::Over(ended)),
             given = once::end(front, &request, asked.wanted, ends) => given,
         };
-        answered(front, &mut held, given)
+        answered(front, caller, &mut held, given)
     }
 }
 
-/// Notes what became of a poll that was `held`.
+/// Notes what became of a poll that was `held`. It is refused if its token has ended while its events were taken.
 fn answered(
     front: &Front,
+    caller: &Caller,
     held: &mut Held,
     given: Result<Given, Failure>,
 ) -> Result<Given, Reject> {
+    let ended = front.access().ended(caller);
+    let given = ended.map_or(given, |ended| Err(Failure::Over(ended)));
     let given = given.map_err(|failure| {
         held.because("refused");
         match failure {

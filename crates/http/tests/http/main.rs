@@ -24,6 +24,7 @@ mod quotas;
 mod refusals;
 mod regular_sockets;
 mod regulars;
+mod revoked_meanwhile;
 mod session_tokens;
 mod socket_tokens;
 mod tls;

@@ -246,3 +246,48 @@ async fn a_token_that_comes_as_everywhere_else_is_kept_by_the_session() {
         assert_eq!(told[1]["error"], "403:/b:forbidden", "{headers}");
     }
 }
+
+#[tokio::test]
+async fn what_is_subscribed_to_while_a_request_waits_is_read_by_the_sessions_token() {
+    let fates = ["kept", "revoked", "narrowed"].map(|fate| [(true, fate), (false, fate)]);
+    for (acks, fate) in fates.concat() {
+        let mut auth = auth(Keyring::default());
+        let slot = auth.keys.add(KeySet::parse(SECRET).expect("a secret"));
+        let open = |name| vec![Template::parse(name).expect("a channel")];
+        auth.anonymous = Templates([open("/a"), open("/b"), Vec::new()]);
+        let node = Node::configured(HttpConfig {
+            access: Access::new(auth, Env::system()),
+            ..HttpConfig::default()
+        })
+        .await;
+        let post = async |shown: &str, message: Value| {
+            node.post("/bayeux", shown, &message.to_string())
+                .await
+                .json()[0]
+                .clone()
+        };
+        let handshake = json!({"channel": "/meta/handshake", "ext": {"ack": acks}});
+        let client = post("", handshake).await["clientId"].clone();
+        let subscribe =
+            |to| json!({"channel": "/meta/subscribe", "clientId": client, "subscription": to});
+        assert_eq!(post("", subscribe("/a")).await["successful"], true);
+        let waits = post("", json!({"channel": "/meta/connect", "clientId": client}));
+        let (told, ()) = tokio::join!(waits, async {
+            while node.subscriptions().await == 0 {
+                tokio::task::yield_now().await;
+            }
+            let shown = bearer(&token("anna", 600, &["subscribe /b"]));
+            assert_eq!(post(&shown, subscribe("/b")).await["successful"], true);
+            if fate == "revoked" {
+                slot.renew(KeySet::default());
+            } else if fate == "narrowed" {
+                post(&bearer(&token("anna", 6_000, &[])), subscribe("/a")).await;
+            }
+            node.publish("/b", "1").await;
+        });
+        match fate {
+            "kept" => assert_eq!(told["data"], 1, "{told}"),
+            _ => assert_eq!(told["successful"], false, "{fate}: {told}"),
+        }
+    }
+}

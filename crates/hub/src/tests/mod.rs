@@ -9,6 +9,7 @@ mod lookout;
 mod memory;
 mod placing;
 mod reading;
+mod rights;
 mod script;
 mod waiting;
 

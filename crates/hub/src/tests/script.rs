@@ -18,7 +18,7 @@ use halley_log::{
 };
 use halley_shard::{
     Change, Changes, ChannelName, ChannelPattern, ClusterId, Content, Event, Floor, Forgotten,
-    Interest, Offset, Reply, Revision, ShardCount, ShardId, Time,
+    Interest, Item, Next, Offset, Reply, Revision, ShardCount, ShardId, Time,
 };
 use tokio::sync::watch;
 
@@ -357,12 +357,23 @@ impl ShardLog for ScriptLog {
 
     fn read(
         &self,
-        _: ShardId,
-        _: ReadQuery,
+        shard: ShardId,
+        query: ReadQuery,
         _: Revision,
         _: Duration,
     ) -> BoxFuture<'_, Result<ReadAnswer, LogError>> {
-        unreachable!("a hub reads nothing")
+        let ReadQuery::History { channel, .. } = query else {
+            unreachable!("a hub reads nothing else")
+        };
+        let source = self.0.state().source.clone().unwrap();
+        let truth = source.truth(shard);
+        let events = truth.channels[&channel].1.iter().cloned();
+        let all = Next::Items {
+            items: events.map(Item::Event).collect(),
+            through: truth.head,
+            more: false,
+        };
+        Box::pin(std::future::ready(Ok(ReadAnswer::History(all))))
     }
 
     fn barrier(&self, shard: ShardId, _: Duration) -> BoxFuture<'_, Result<Revision, LogError>> {
@@ -438,7 +449,7 @@ impl ScriptFollowing {
                 tombstone,
             });
         }
-        if news && !self.held.is_empty() {
+        if news {
             batch.push(Down::Progress(truth.head));
         }
         batch

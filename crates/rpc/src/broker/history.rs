@@ -37,10 +37,14 @@ pub(super) async fn history(
         },
         patience: deadline.min(broker.config.patience),
     };
-    let history = broker.hub.history(asked).await;
-    history
-        .map(response)
-        .map_err(|error| status::of_history(&error))
+    let refused = |error| status::of_history(&error);
+    let history = broker.hub.history(asked).await.map_err(refused)?;
+    if who.caller.has_token() {
+        let known = broker.hub.await_decisions(&history).await;
+        known.map_err(refused)?;
+        access.is_good(&who.caller)?;
+    }
+    Ok(response(history))
 }
 
 /// An answer has its gaps before its events; a gap that belongs behind one of them begins the next answer.

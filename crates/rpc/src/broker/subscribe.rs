@@ -4,7 +4,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};
-use halley_auth::{Ended, Who};
+use halley_auth::{Access, Caller, Ended, Who};
 use halley_env::{BoxFuture, Env};
 use halley_hub::{Delivery, EndReason, SharedEvent, SubscribeRequest, Subscription};
 use halley_shard::{Budget, Retained, Since};
@@ -72,6 +72,8 @@ pub(super) async fn deliveries(
         readership,
         old_from,
         over: lease.map(|lease| Box::pin(lease.over()) as _),
+        access: access.clone(),
+        caller: who.caller.clone(),
     };
     let messages = stream::unfold(reading, |mut reading| async move {
         let message = reading.next().await?;
@@ -99,6 +101,8 @@ struct Reading {
     old_from: Option<Duration>,
     /// Completes when it is not allowed any more.
     over: Option<BoxFuture<'static, Ended>>,
+    access: Access,
+    caller: Caller,
 }
 
 impl Reading {
@@ -120,12 +124,8 @@ impl Reading {
             };
             let taken = tokio::select! {
                 biased;
-                ended = over => {
-                    let last = ended_by(ended.as_str(), subscription);
-                    self.subscription = None;
-                    return Some(Ok(last));
-                }
-                taken = self.waves.in_turn(self.readership, subscription.next(BUDGET)) => taken,
+                ended = over => Err(Stop::Right(ended)),
+                taken = self.waves.in_turn(self.readership, take(subscription, &self.access, &self.caller)) => taken,
                 () = self.env.clock.sleep(self.every) => {
                     return Some(Ok(progress(subscription)));
                 }
@@ -136,14 +136,43 @@ impl Reading {
                     self.waiting
                         .extend(deliveries.iter().map(|delivery| Ok(message(delivery))));
                 }
-                Err(reason) => {
-                    let last = end(reason, subscription, &self.refuser);
+                Err(stop) => {
+                    let last = match stop {
+                        Stop::Right(ended) => Ok(ended_by(ended.as_str(), subscription)),
+                        Stop::Hub(reason) => end(reason, subscription, &self.refuser),
+                    };
                     self.subscription = None;
                     return Some(last);
                 }
             }
         }
         self.waiting.pop_front()
+    }
+}
+
+/// What ends a subscription.
+enum Stop {
+    Right(Ended),
+    Hub(EndReason),
+}
+
+/// The next deliveries, if the token of `caller` still counts once they are there. Cancel-safe.
+async fn take(
+    subscription: &mut Subscription,
+    access: &Access,
+    caller: &Caller,
+) -> Result<Vec<Delivery>, Stop> {
+    loop {
+        let mut ended = None;
+        let taken = subscription.take_if(BUDGET, &mut || {
+            ended = access.ended(caller);
+            ended.is_none()
+        });
+        match (taken.map_err(Stop::Hub)?, ended) {
+            (deliveries, _) if !deliveries.is_empty() => return Ok(deliveries),
+            (_, Some(ended)) => return Err(Stop::Right(ended)),
+            (_, None) => subscription.ready().await,
+        }
     }
 }
 

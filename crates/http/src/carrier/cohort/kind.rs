@@ -30,6 +30,8 @@ pub(crate) trait Kind: fmt::Debug + Send + Sync + Sized + 'static {
     fn parts(alone: &mut Self::Alone) -> (&Arc<Front>, &mut Subscription);
     /// Whether it may join others now; `forced` where all are to.
     fn may_join(alone: &Self::Alone, forced: bool) -> bool;
+    /// Whether its token has been revoked.
+    fn is_revoked(alone: &mut Self::Alone) -> bool;
     /// The form of its frames.
     fn form(alone: &Self::Alone) -> Self::Form;
     /// What serves readers like it, and when it was told something last.

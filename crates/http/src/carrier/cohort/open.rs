@@ -130,6 +130,10 @@ impl<K: Kind> Open<K> {
         let Some(state) = &mut *held else {
             return Err(Refused::for_now(alone));
         };
+        // The members may have been checked for that revocation already.
+        if K::is_revoked(&mut alone) {
+            return Err(Refused::for_now(alone));
+        }
         let Some(place) = state.cohort.place_for(K::parts(&mut alone).1) else {
             // It heard of the newest event at once, and these pause before they write it.
             let again = Box::pin(Arc::clone(&self.began).notified_owned());
@@ -168,7 +172,7 @@ impl<K: Kind> Open<K> {
                 changes = front.access().changes();
                 self.look(front).await;
             }
-            match self.next(front) {
+            match self.next(front, changes) {
                 Next::Write => {
                     let began = clock.monotonic();
                     self.write(front).await;
@@ -215,8 +219,8 @@ impl<K: Kind> Open<K> {
         }
     }
 
-    /// Takes what there is for everybody, and begins to write it.
-    fn next(&self, front: &Front) -> Next {
+    /// Takes what there is for everybody, and begins to write it. Their rights were checked after so many `changes`.
+    fn next(&self, front: &Front, changes: u64) -> Next {
         let mut held = self.lock();
         let Some(state) = &mut *held else {
             return Next::End;
@@ -231,7 +235,8 @@ impl<K: Kind> Open<K> {
             return Next::Scatter;
         }
         let live = state.cohort.subscription().is_idle();
-        let Ok(deliveries) = state.cohort.take(STREAM_BUDGET) else {
+        let mut may = || changes == front.access().changes();
+        let Ok(deliveries) = state.cohort.take_if(STREAM_BUDGET, &mut may) else {
             return Next::Scatter;
         };
         let now = front.env().clock.monotonic();

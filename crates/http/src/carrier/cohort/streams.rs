@@ -86,6 +86,11 @@ impl Kind for Streams {
             && (forced || alone.until <= alone.reader.front.env().clock.monotonic())
     }
 
+    fn is_revoked(alone: &mut Box<Alone>) -> bool {
+        let lease = alone.reader.lease.as_deref_mut();
+        lease.is_some_and(Lease::is_revoked)
+    }
+
     fn form(alone: &Box<Alone>) -> &'static str {
         alone.reader.framing.form()
     }

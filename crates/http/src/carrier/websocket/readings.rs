@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures_util::FutureExt as _;
-use halley_auth::Ended;
+use halley_auth::{Caller, Ended};
 use halley_hub::{Delivery, EndReason, Subscription};
 use halley_shard::{Interest, Retained};
 use halley_wire::{
@@ -182,7 +182,7 @@ impl Readings {
     }
 
     /// What there is for the first behind `last` that has something, as messages; one that ends is told so and is gone.
-    pub(super) fn take(&mut self, last: Option<Id>) -> Option<(Id, Vec<Vec<u8>>)> {
+    pub(super) fn take(&mut self, last: Option<Id>, caller: &Caller) -> Option<(Id, Vec<Vec<u8>>)> {
         let behind = last.map_or(Bound::Unbounded, Bound::Excluded);
         let now = self.front.env().clock.monotonic();
         for (id, reading) in self.open.range_mut((behind, Bound::Unbounded)) {
@@ -190,7 +190,8 @@ impl Readings {
             if reading.right.is_due(now) {
                 continue;
             }
-            match reading.subscription.take(STREAM_BUDGET) {
+            let mut may = || !reading.right.is_revoked(self.front.access(), caller);
+            match reading.subscription.take_if(STREAM_BUDGET, &mut may) {
                 Ok(deliveries) if deliveries.is_empty() => {
                     reading.caught_up = true;
                     continue;

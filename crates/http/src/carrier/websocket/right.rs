@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures_util::FutureExt as _;
-use halley_auth::{Ended, Lease};
+use halley_auth::{Access, Caller, Ended, Lease};
 use halley_env::BoxFuture;
 
 use super::opening::Leased;
@@ -47,6 +47,15 @@ impl Right {
             Self::Leased(lease, _) => !lease.lasts(now),
             Self::Endless | Self::Asked(_) => false,
             Self::Over => true,
+        }
+    }
+
+    /// Whether the token of `caller`, by which it was given, has been revoked.
+    pub(super) fn is_revoked(&mut self, access: &Access, caller: &Caller) -> bool {
+        match self {
+            Self::Leased(lease, _) => lease.is_revoked(),
+            Self::Asked(_) => access.ended(caller).is_some(),
+            Self::Endless | Self::Over => false,
         }
     }
 

@@ -117,6 +117,12 @@ impl Kind for Sockets {
             && (forced || alone.until <= now)
     }
 
+    fn is_revoked(alone: &mut Box<Alone>) -> bool {
+        let socket = &mut alone.socket;
+        let right = &mut socket.readings.only_mut().1.right;
+        right.is_revoked(socket.front.access(), &socket.who.caller)
+    }
+
     fn form(alone: &Box<Alone>) -> Id {
         alone.socket.readings.only().0
     }

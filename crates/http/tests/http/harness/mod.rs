@@ -26,7 +26,7 @@ use halley_shard::{
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpSocket, TcpStream},
+    net::{TcpListener, TcpSocket, TcpStream},
     sync::watch,
 };
 
@@ -133,6 +133,19 @@ impl Node {
         let env = Env::system();
         let log = one_shard(&env);
         Self::publishing(log.clone(), [log.clone(), log], env, (config, quotas))
+    }
+
+    /// Whose listener alone is on a machine of its own.
+    pub(crate) async fn listening_on(env: Env, config: HttpConfig) -> Self {
+        let node = Self::start().await;
+        let publisher = Publisher::new(node.log.clone(), Env::system());
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let server = HttpServer::start(listener, node.hub.clone(), publisher, config, env);
+        Self {
+            address: server.local_addr(),
+            server,
+            ..node
+        }
     }
 
     /// Another node of the same cluster: a listener and a hub of its own that follow the same log.

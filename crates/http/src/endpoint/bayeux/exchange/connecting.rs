@@ -111,13 +111,13 @@ impl Exchange {
             let now = self.front.env().clock.monotonic();
             asked.wait = in_time(asked.wait, lease.due().saturating_sub(now));
         }
-        let mut right = match lease {
-            Some(lease) => Right::leased(&self.front, (self.shown(message)?, name), lease),
+        let judged = reads.map(|(_, revision)| revision);
+        let mut right = match judged {
+            Some(at) => Right::judged(&self.front, (self.shown(message)?, name), at, lease),
             None => Right::default(),
         };
         let now = self.front.env().clock.monotonic();
         let is_usual = right.lasts(now, config.bayeux.timeout + RENEWAL_TIME);
-        let judged = reads.map(|(_, revision)| revision);
         let same = is_usual.then(|| Same::of(message, judged)).flatten();
         let held = self.hold(&mut asked);
         let counted = self.front.meters().bayeux.open();
@@ -166,15 +166,28 @@ impl Connect {
     /// Waits for events. To be called once.
     pub(crate) async fn wait(&mut self) -> Result<Answered, Wrong> {
         self.waits.same = None;
-        let Waits {
-            connecting, right, ..
-        } = &mut *self.waits;
-        let mut answering = pin!(connecting.answer());
-        poll_fn(move |cx| {
-            ready!(right.poll(cx)).map_err(Reject::from)?;
-            answering.as_mut().poll(cx).map_err(Wrong::from)
-        })
-        .await
+        let answered = {
+            let Waits {
+                connecting, right, ..
+            } = &mut *self.waits;
+            let mut answering = pin!(connecting.answer());
+            poll_fn(move |cx| {
+                ready!(right.poll(cx)).map_err(Reject::from)?;
+                answering.as_mut().poll(cx).map_err(Wrong::from)
+            })
+            .await
+        };
+        // What waits stays small.
+        Box::pin(self.allowed(answered)).await
+    }
+
+    async fn allowed(&mut self, answered: Result<Answered, Wrong>) -> Result<Answered, Wrong> {
+        let (answered, waits) = (answered?, &mut *self.waits);
+        if !answered.given.is_empty() {
+            let read_for = waits.connecting.read_for();
+            waits.right.check_answer(read_for.as_deref()).await?;
+        }
+        Ok(answered)
     }
 
     /// What waiting came to, as it is told.
