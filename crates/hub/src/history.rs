@@ -48,7 +48,7 @@ pub enum HistoryError {
     /// This node was not given the channel yet.
     #[error("this node does not have the channel yet")]
     NotHeld,
-    /// This node did not get as far in time.
+    /// This node did not get as far in time, with its events or with what the cluster has decided.
     #[error("this node lags behind what was asked for")]
     Behind,
     /// No node has ever given the cursor out.

@@ -108,7 +108,7 @@ impl Right {
         let all = session.subscriptions.iter();
         let added = all.filter(|one| one.revision > judged.revision);
         let added: Vec<_> = added.map(|one| one.interest.clone()).collect();
-        // The hook was asked when it subscribed, with header fields that this older request may lack.
+        // No hook is asked while the token counts: this older request may lack the header fields of the one that subscribed.
         let access = judged.front.access();
         let counts = |caller| added.iter().all(|one| access.could_read(&caller, one));
         if added.is_empty() || access.recall(&session.who, &judged.shown).is_ok_and(counts) {
