@@ -22,7 +22,7 @@ mod token;
 mod upkeep;
 mod who;
 
-pub use access::{Access, AuthConfig, TOKEN_INVALID};
+pub use access::{Access, AuthConfig, REVOCATIONS_OUTDATED, TOKEN_INVALID};
 pub use caller::Caller;
 pub use client::check_url;
 pub use grants::{Grants, Template, Templates, Verb};

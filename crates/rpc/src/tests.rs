@@ -88,7 +88,11 @@ impl Node {
         config: GrpcConfig,
     ) -> Self {
         let env = Env::system();
-        let hub = Hub::start(seam, env.clone(), HubConfig::default());
+        let following = HubConfig {
+            stays_current: !config.access.is_open(),
+            ..HubConfig::default()
+        };
+        let hub = Hub::start(seam, env.clone(), following);
         let listener = listener().await;
         let server = GrpcServer::start(listener, hub.clone(), publisher, admin, config, env);
         let client = connect(&server);

@@ -50,6 +50,13 @@ impl Access {
             && (inner.hook.is_some() || inner.grants(caller).cover(Verb::Subscribe, wanted))
     }
 
+    /// Whether a revocation could keep `wanted` from `caller`: it shows a token, and not everybody may read that without one.
+    #[must_use]
+    pub fn is_revocable(&self, caller: &Caller, wanted: &Interest) -> bool {
+        let Some(inner) = &self.0 else { return false };
+        caller.has_token() && !inner.of_anonymous.cover(Verb::Subscribe, wanted)
+    }
+
     /// Why the token of `caller` lets it read no longer, if that is so.
     #[must_use]
     pub fn ended(&self, caller: &Caller) -> Option<Ended> {

@@ -1,9 +1,10 @@
 //! `/v1/history/{channel}`: what is retained of a channel, without a subscription.
 
-use halley_auth::{Verb, Who};
+use halley_auth::{REVOCATIONS_OUTDATED, Verb, Who};
 use halley_hub::{History, HistoryRequest};
 use halley_shard::{Cursor, Interest, Item};
 use halley_wire::{
+    Code,
     cursor::format,
     framing::{Framing, Json},
     request::{RequestParts, cursor_in_tags, parse_history},
@@ -46,8 +47,9 @@ pub(crate) async fn history(
         patience: front.config().history_time,
     };
     let history = front.hub().history(asked).await?;
-    if who.caller.has_token() {
-        front.hub().await_decisions(&history).await?;
+    if front.access().is_revocable(&who.caller, &wanted) {
+        let learnt = front.hub().await_decisions(&history).await;
+        learnt.map_err(|_behind| Reject::new(Code::NoLeader, REVOCATIONS_OUTDATED))?;
         front.access().is_good(&who.caller)?;
     }
     let known = joined(&parts.headers, &IF_NONE_MATCH);

@@ -15,6 +15,7 @@ mod endpoints;
 mod faye;
 mod h2;
 mod held;
+mod history_tokens;
 mod hooks;
 mod leaving;
 mod matrix;

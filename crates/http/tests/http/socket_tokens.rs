@@ -445,13 +445,3 @@ async fn a_bayeux_socket_whose_token_is_over_does_not_refuse_the_next_user() {
         assert_eq!(socket.told().await[0]["successful"], false);
     }
 }
-
-#[tokio::test]
-async fn a_history_is_refused_for_a_revocation_that_the_log_had_and_the_rights_did_not() {
-    let (config, key, _) = guarded();
-    let node = Node::configured(config).await;
-    node.hub.before_events(move || withdraw(&key));
-    let shown = token("anna", 600, &["subscribe /a"]);
-    let answer = node.get(&format!("/v1/history/a?token={shown}"), "").await;
-    assert_eq!(answer.code(), "unauthenticated");
-}

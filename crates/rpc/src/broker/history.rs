@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use halley_auth::{Verb, Who};
+use halley_auth::{REVOCATIONS_OUTDATED, Verb, Who};
 use halley_hub::{History, HistoryRequest};
 use halley_shard::{Budget, Cursor, Interest, Item, Since};
-use halley_wire::{Rejection, cursor, request};
+use halley_wire::{Code, Rejection, cursor, request};
 
 use super::{Broker, channel, forms, page};
 use crate::{limits, proto::v1, status};
@@ -39,9 +39,9 @@ pub(super) async fn history(
     };
     let refused = |error| status::of_history(&error);
     let history = broker.hub.history(asked).await.map_err(refused)?;
-    if who.caller.has_token() {
-        let known = broker.hub.await_decisions(&history).await;
-        known.map_err(refused)?;
+    if access.is_revocable(&who.caller, &wanted) {
+        let learnt = broker.hub.await_decisions(&history).await;
+        learnt.map_err(|_behind| Rejection::new(Code::NoLeader, REVOCATIONS_OUTDATED))?;
         access.is_good(&who.caller)?;
     }
     Ok(response(history))

@@ -1,9 +1,14 @@
-//! Tokens that end between the check of a right and the reading of events.
+//! Tokens that end, or may have, between the check of a right and the reading of events.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use halley_auth::{Access, AuthConfig, KeySet, Minted, SigningKey, Template, Templates};
+use bytes::Bytes;
+use halley_auth::{
+    Access, AuthConfig, KeySet, Minted, REVOCATIONS_OUTDATED, SigningKey, Template, Templates,
+};
 use halley_env::{BoxFuture, Clock, SystemClock};
+use halley_log::{Cluster, Following, LogError, ReadAnswer, ReadQuery};
+use halley_shard::{ChannelName, Reply, Revision, ShardId};
 
 use super::*;
 
@@ -27,11 +32,71 @@ impl Clock for Ahead {
     }
 }
 
-/// A node where anybody may use `/a`, a request with a token, and what ends that token.
-async fn guarded<T>(message: T) -> (Node, tonic::Request<T>, impl Fn() + Send + Sync + 'static) {
-    let open = vec![Template::parse("/a").expect("a channel")];
+/// A log that has every event, and cannot learn which tokens were revoked.
+#[derive(Debug)]
+struct Outdated(Arc<MemoryLog>);
+
+impl ShardLog for Outdated {
+    fn cluster(&self) -> Option<Cluster> {
+        self.0.cluster()
+    }
+
+    fn formed(&self) -> BoxFuture<'_, Cluster> {
+        self.0.formed()
+    }
+
+    fn submit(
+        &self,
+        shard: ShardId,
+        command: Bytes,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<Reply, LogError>> {
+        self.0.submit(shard, command, deadline)
+    }
+
+    fn follow(&self, shard: ShardId) -> Box<dyn Following> {
+        self.0.follow(shard)
+    }
+
+    fn read(
+        &self,
+        shard: ShardId,
+        query: ReadQuery,
+        at_least: Revision,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<ReadAnswer, LogError>> {
+        self.0.read(shard, query, at_least, deadline)
+    }
+
+    fn barrier(
+        &self,
+        shard: ShardId,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<Revision, LogError>> {
+        self.0.barrier(shard, deadline)
+    }
+
+    fn is_current(&self) -> bool {
+        false
+    }
+
+    fn current(&self) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::pending())
+    }
+}
+
+/// Settings by which anybody may publish, and read `/a`; a request with a token, which may read more; and what ends that token.
+fn guarded<T>(
+    message: T,
+) -> (
+    GrpcConfig,
+    tonic::Request<T>,
+    impl Fn() + Send + Sync + 'static,
+) {
+    let open = |name| vec![Template::parse(name).expect("a channel or pattern")];
     let auth = AuthConfig {
-        anonymous: Templates([open.clone(), open, Vec::new()]),
+        anonymous: Templates([open("/a"), open("/*"), Vec::new()]),
+        everyone: Templates([open("/*"), Vec::new(), Vec::new()]),
         ..AuthConfig::default()
     };
     let _slot = auth.keys.add(KeySet::parse(SECRET).expect("a secret"));
@@ -56,8 +121,7 @@ async fn guarded<T>(message: T) -> (Node, tonic::Request<T>, impl Fn() + Send + 
     let mut request = tonic::Request::new(message);
     let bearer = bearer.parse().expect("a field");
     request.metadata_mut().insert("authorization", bearer);
-    let node = Node::with(config, Settings::default()).await;
-    (node, request, move || clock.1.store(6_000, Relaxed))
+    (config, request, move || clock.1.store(6_000, Relaxed))
 }
 
 #[tokio::test]
@@ -66,7 +130,8 @@ async fn a_subscribers_token_is_checked_once_its_events_are_there() {
         channels: vec!["/a".into()],
         since,
     };
-    let (mut node, request, end_token) = guarded(asked(String::new())).await;
+    let (config, request, end_token) = guarded(asked(String::new()));
+    let mut node = Node::with(config, Settings::default()).await;
     let opened = within("a subscription", node.client.subscribe(request)).await;
     let mut deliveries = opened.expect("opened").into_inner();
     subscribe::opening(&mut deliveries).await;
@@ -87,16 +152,52 @@ async fn a_subscribers_token_is_checked_once_its_events_are_there() {
     node.stop().await;
 }
 
+fn history_of(channel: &str) -> v1::HistoryRequest {
+    v1::HistoryRequest {
+        channel: channel.into(),
+        ..Default::default()
+    }
+}
+
 #[tokio::test]
 async fn a_token_is_checked_again_once_its_history_is_read() {
-    let asked = v1::HistoryRequest {
-        channel: "/a".into(),
-        ..Default::default()
-    };
-    let (mut node, request, end_token) = guarded(asked).await;
+    let (config, request, end_token) = guarded(history_of("/b"));
+    let mut node = Node::with(config, Settings::default()).await;
+    // From then on only the history makes the hub call back.
+    within("the first batches", async {
+        for shard in [0, 1].map(ShardId::new) {
+            let shards = node.log.formed().await.shards;
+            let mut names = (0..100).filter_map(|n| ChannelName::parse(&format!("/{n}")).ok());
+            let name = names.find(|name| shards.shard_of(name.hash64()) == shard);
+            publish(&mut node.client, name.expect("one of them").as_str(), "1").await;
+            while node.hub.delivered(shard) == Revision::ZERO {
+                tokio::task::yield_now().await;
+            }
+        }
+    })
+    .await;
     node.hub.before_events(end_token);
     let answer = within("a history", node.client.history(request)).await;
     let refused = answer.expect_err("its token has ended");
     assert_eq!(refused.code(), Code::Unauthenticated);
     node.stop().await;
+}
+
+#[tokio::test]
+async fn a_node_that_cannot_learn_of_revocations_gives_tokens_only_public_histories() {
+    let refusal = (Code::Unavailable, REVOCATIONS_OUTDATED);
+    for (channel, expected) in [("/a", Ok(1)), ("/b", Err(refusal))] {
+        let (mut config, request, _) = guarded(history_of(channel));
+        config.patience = Duration::from_millis(200);
+        let log = memory(Settings::default());
+        let mut node = Node::over(Arc::new(Outdated(log.clone())), log, config).await;
+        publish(&mut node.client, channel, "1").await;
+        let answer = within("a history", node.client.history(request)).await;
+        let told = match &answer {
+            Ok(history) => Ok(history.get_ref().events.len()),
+            Err(status) => Err((status.code(), status.message())),
+        };
+        assert_eq!(told, expected);
+        node.stop().await;
+    }
 }

@@ -8,7 +8,7 @@ use halley_log::{Cluster, Following, LogError, MemoryLog, ReadAnswer, ReadQuery,
 use halley_shard::{Reply, Revision, ShardId};
 use tokio::sync::watch;
 
-/// Everything but submitting is that of the log within.
+/// Everything but submitting, and knowing what was decided, is that of the log within.
 #[derive(Debug)]
 pub(crate) struct Leaderless(pub(crate) Arc<MemoryLog>, pub(crate) watch::Receiver<bool>);
 
@@ -31,16 +31,23 @@ impl ShardLog for Leaderless {
         command: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Reply, LogError>> {
+        Box::pin(async move {
+            tokio::select! {
+                () = self.current() => self.0.submit(shard, command, deadline).await,
+                () = tokio::time::sleep(deadline) => Err(LogError::NoLeader { shard }),
+            }
+        })
+    }
+
+    fn is_current(&self) -> bool {
+        *self.1.borrow()
+    }
+
+    fn current(&self) -> BoxFuture<'_, ()> {
         let mut is_led = self.1.clone();
         Box::pin(async move {
-            let led = async {
-                if is_led.wait_for(|is_led| *is_led).await.is_err() {
-                    std::future::pending::<()>().await;
-                }
-            };
-            tokio::select! {
-                () = led => self.0.submit(shard, command, deadline).await,
-                () = tokio::time::sleep(deadline) => Err(LogError::NoLeader { shard }),
+            if is_led.wait_for(|is_led| *is_led).await.is_err() {
+                std::future::pending::<()>().await;
             }
         })
     }

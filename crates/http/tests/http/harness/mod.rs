@@ -119,6 +119,15 @@ impl Node {
         Self::publishing(log.clone(), [log, stuck], env, (config, quotas))
     }
 
+    /// That has every event, and cannot learn which tokens were revoked.
+    pub(crate) fn outdated(config: HttpConfig) -> Self {
+        let env = Env::system();
+        let log = one_shard(&env);
+        let followed = Arc::new(Leaderless(log.clone(), watch::channel(false).1));
+        let quotas = QuotaConfig::default();
+        Self::publishing(log.clone(), [followed, log], env, (config, quotas))
+    }
+
     /// That reads of a log which is not its own.
     pub(crate) fn distant(config: HttpConfig, traffic: watch::Sender<Traffic>) -> Self {
         let env = Env::system();
@@ -178,7 +187,11 @@ impl Node {
             config.streams_together_from = from;
         }
         let send_buffer = given("HALLEY_TEST_SEND_BUFFER_BYTES").unwrap_or(SEND_BUFFER_BYTES);
-        let hub = Hub::start(followed, env.clone(), HubConfig::default());
+        let following = HubConfig {
+            stays_current: !config.access.is_open(),
+            ..HubConfig::default()
+        };
+        let hub = Hub::start(followed, env.clone(), following);
         let quotas = Quotas::new(quotas, Arc::clone(&env.clock));
         hub.limit(quotas.clone());
         let publisher = Publisher::new(published, env.clone()).within(quotas);
