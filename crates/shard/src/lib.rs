@@ -21,6 +21,7 @@ mod event;
 mod forget;
 mod interest;
 mod keys;
+mod lowering;
 mod name;
 mod offer;
 mod pattern;

@@ -1,20 +1,28 @@
 //! The shards that a node leads follow the cluster's settings and shares.
 //!
-//! Invariant: a shard is given only what the cluster's own group has confirmed since this node began to lead that shard. This node's
-//! copy of the cluster's state may be older than the shard's settings, and a lower limit deletes events for good. For the same reason a new
+//! Invariant: a shard is given only what the cluster's own group has confirmed since this node began to lead that shard, or higher limits on the way there.
+//! This node's copy of the cluster's state may be older than the shard's settings, and a lower limit deletes events for good. For the same reason a new
 //! shard takes nothing from clients before it has the cluster's settings.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
-use halley_shard::{Command, Revision, Settings, Shares, level};
+use futures_util::future::join_all;
+use halley_shard::{Command, Revision, Settings, Shares, codec, level};
 
 use super::Node;
 use crate::{
     limits,
     meta::{Meta, MetaCommand, MetaReply},
+    packer::Outcome,
+    packet::Packet,
     shard::Shard,
 };
 
+/// The pause after a step towards lower limits is as long as the step took, and at most this: the rest was the disks' and the network's.
+const STEP_PAUSE_MAX: Duration = Duration::from_millis(20);
 const UNCONFIRMED: &str = "the shards that this node leads keep their settings, and a new one takes no publish: the leader of meta has not confirmed those that this node knows";
 
 /// What this node's copy of the cluster's state has, where a shard has something else.
@@ -43,6 +51,16 @@ impl Differing {
         match self {
             Self::Settings(settings) => state.settings() == settings,
             Self::Shares(shares) => state.shares() == shares,
+        }
+    }
+
+    /// What `shard` is given next on the way to this.
+    fn step_for(&self, shard: &Shard) -> Self {
+        match self {
+            Self::Settings(wanted) => {
+                Self::Settings(shard.source.with(|feed| feed.shard().step_towards(wanted)))
+            }
+            Self::Shares(_) => self.clone(),
         }
     }
 
@@ -75,10 +93,7 @@ impl Node {
     }
 
     async fn bring_in(self: Arc<Self>, differing: Differing) {
-        let term_of = |shard: &Arc<Shard>| {
-            let lacks = self.differing(shard).as_ref() == Some(&differing);
-            lacks.then(|| shard.group.told().term)
-        };
+        let term_of = |shard: &Arc<Shard>| self.term_lacking(shard, &differing);
         let terms: Vec<_> = self.shards().iter().map(term_of).collect();
         let meta = self.meta().expect("shards follow it");
         // Planted: see docs/internals/planted-bugs.md.
@@ -91,13 +106,44 @@ impl Node {
                 is_confirmed = self.confirm(differing.clone().confirmation()) => is_confirmed,
             };
         if is_confirmed {
-            for (shard, term) in self.shards().iter().zip(terms) {
-                if term.is_some() && term == term_of(shard) {
-                    shard.packer.push_own(&differing.clone().command());
-                }
-            }
+            let led = self.shards().iter().zip(terms);
+            let giving = led.filter_map(|(shard, term)| Some(self.give(shard, term?, &differing)));
+            join_all(giving).await;
         }
         self.confirming.store(false, Ordering::Release);
+    }
+
+    /// The term in which this node leads `shard`, if that is what differs there.
+    fn term_lacking(&self, shard: &Shard, differing: &Differing) -> Option<u64> {
+        let lacks = self.differing(shard).as_ref() == Some(differing);
+        lacks.then(|| shard.group.told().term)
+    }
+
+    /// Gives `shard` what was confirmed in its `term`. Limits that drop much come in steps, with time for publishes between them.
+    async fn give(&self, shard: &Shard, term: u64, confirmed: &Differing) {
+        let clock = &self.env.clock;
+        while self.term_lacking(shard, confirmed) == Some(term) {
+            let step = confirmed.step_for(shard);
+            if step == *confirmed {
+                return shard.packer.push_own(&step.command());
+            }
+            let began = clock.monotonic();
+            let packet = Packet::of(codec::encode_command(&step.command()));
+            let Ok((_, outcome)) = shard.packer.push(packet) else {
+                return;
+            };
+            let is_applied = tokio::select! {
+                biased;
+                outcome = outcome => matches!(outcome, Ok(Outcome::Replies(_))),
+                () = clock.sleep(limits::CONFIRM_MAX) => false,
+            };
+            if !is_applied {
+                return;
+            }
+            clock
+                .sleep(clock.monotonic().saturating_sub(began).min(STEP_PAUSE_MAX))
+                .await;
+        }
     }
 
     /// Each try may take twice as long as the one before, since disks may be slow.

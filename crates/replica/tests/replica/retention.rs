@@ -2,7 +2,9 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use tokio::time::sleep;
+use halley_log::follow::Down;
+use halley_shard::{Change, ChannelName, ChannelPattern, Content, Interest, Publication, ShardId};
+use tokio::time::{sleep, timeout};
 
 use crate::{cluster::Cluster, own_publishes::events};
 
@@ -59,4 +61,53 @@ async fn lead_with_a_late_clock(count: usize, one_is_silent: bool) {
     set_right(late);
     sleep(Duration::from_secs(5)).await;
     assert_eq!(events(&cluster, late, WITHIN).await, 1, "of {count}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_much_lower_limit_is_reached_in_small_steps() {
+    const CHANNELS: usize = 10_000;
+    let mut cluster = Cluster::new(3, 3);
+    cluster.shards = 1;
+    cluster.start_all().await;
+    cluster.served(0).await;
+    for first in (0..CHANNELS).step_by(500) {
+        let batch = (first..first + 500).map(|number| Publication {
+            channel: ChannelName::parse(&format!("/{number}")).expect("a name"),
+            content: Content::default(),
+            key: None,
+        });
+        let published = cluster.publisher(0).publish(batch.collect(), WITHIN).await;
+        assert!(published.iter().all(Result::is_ok));
+    }
+    let mut following = cluster.log(0).follow(ShardId::new(0));
+    let all = Interest::Pattern(ChannelPattern::parse("/*").expect("a pattern"));
+    following.interest(vec![all], Vec::new());
+    let mut next = async || {
+        let batch = timeout(Duration::from_secs(3), following.next()).await;
+        batch.expect("in time").expect("it keeps up")
+    };
+    while !next()
+        .await
+        .iter()
+        .any(|down| matches!(down, Down::Held { .. }))
+    {}
+
+    let admin = cluster.replica(0).admin();
+    let set = admin
+        .set("retention.shard_channels_max", "10", WITHIN)
+        .await;
+    set.expect("it is decided");
+    let mut left = CHANNELS;
+    while left > 10 {
+        for down in next().await {
+            let Down::Changes(changes) = down else {
+                continue;
+            };
+            let is_erased = |change: &&Change| matches!(change, Change::Erased { .. });
+            let erased = changes.list.iter().filter(is_erased).count();
+            assert!(erased <= CHANNELS / 4, "{erased} at once");
+            left -= erased;
+        }
+    }
+    assert_eq!(left, 10);
 }
