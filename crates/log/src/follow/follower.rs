@@ -230,7 +230,7 @@ impl LocalFollowing {
         if state.closed {
             return Err(FollowEnd::Lost("the log was closed".into()));
         }
-        self.upper.poll(&state.feed, now)
+        self.upper.poll_unsettled(&state.feed, now)
     }
 }
 
@@ -245,7 +245,7 @@ impl Following for LocalFollowing {
             let source = Arc::clone(&self.source);
             loop {
                 // Here the feed is not locked.
-                while self.upper.settle_some() {
+                if self.upper.settle_in_turn() {
                     tokio::task::yield_now().await;
                 }
                 let mut moved = pin!(source.moved.notified());

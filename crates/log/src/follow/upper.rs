@@ -3,7 +3,7 @@
 //! Invariant: everything said is in revision order. Changes are told up to the feed's end before windows
 //! are taken from its state, so windows and `Held` stand exactly at the place that has been told. While
 //! the windows of patterns are on their way, changes of the windows already given go on, those of channels
-//! still pending are left out: their window, taken later, has them.
+//! still pending are left out: their window, taken later, has them. Until a pattern's channels are listed, all are pending.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -27,6 +27,8 @@ pub struct Upper {
     /// Patterns asked for that have not been begun.
     patterns: Pending,
     transit: Transit,
+    /// The last poll has told all changes, and left something that was asked for.
+    has_turn: bool,
     /// Number of the next entry of the feed.
     next: u64,
     /// The follower knows all that it wants up to here...
@@ -72,7 +74,7 @@ impl Transit {
     fn awaits(&self, channel: &ChannelName) -> Option<bool> {
         ChannelPattern::find_over(channel, |text| {
             let pending = self.patterns.get(text)?;
-            Some(pending.contains(channel))
+            Some(self.view.is_some() || pending.contains(channel))
         })
     }
 
@@ -161,6 +163,7 @@ impl Upper {
             channels: VecDeque::new(),
             patterns: Pending::new(),
             transit: Transit::default(),
+            has_turn: false,
             next: feed.end(),
             position: feed.head(),
             told: None,
@@ -181,6 +184,9 @@ impl Upper {
                 self.patterns.remove(pattern);
                 self.transit.patterns.remove(pattern);
             }
+        }
+        if self.transit.patterns.is_empty() {
+            self.transit.view = None;
         }
         for interest in add {
             match interest {
@@ -207,8 +213,18 @@ impl Upper {
         while self.settle_some() {}
     }
 
+    /// One step of [`Upper::settle`], unless changes come first: the feed keeps only so many. True where it is in the middle of
+    /// listing or giving windows, and other tasks are to run before the next poll.
+    pub(super) fn settle_in_turn(&mut self) -> bool {
+        let has_turn = std::mem::take(&mut self.has_turn);
+        if has_turn {
+            self.settle_some();
+        }
+        has_turn
+    }
+
     /// One step of [`Upper::settle`]; whether there is more to list.
-    pub(super) fn settle_some(&mut self) -> bool {
+    fn settle_some(&mut self) -> bool {
         let Some((view, mut part)) = self.transit.view.take() else {
             return false;
         };
@@ -235,12 +251,18 @@ impl Upper {
     /// [`FollowEnd::Behind`] when the feed does not keep this follower's place any more.
     pub fn poll(&mut self, feed: &Feed, now: Duration) -> Result<Poll, FollowEnd> {
         self.settle();
+        self.poll_unsettled(feed, now)
+    }
+
+    /// The same for a caller of [`Upper::settle_in_turn`]: only patterns wait until their channels are listed.
+    pub(super) fn poll_unsettled(&mut self, feed: &Feed, now: Duration) -> Result<Poll, FollowEnd> {
         let mut batch = Batch::default();
         self.tell_changes(feed, &mut batch)?;
         let at_end = self.next == feed.end();
         if at_end {
             self.give_windows(feed, &mut batch);
         }
+        self.has_turn = at_end && self.owes();
         Ok(self.conclude(batch, at_end, now))
     }
 
@@ -301,6 +323,9 @@ impl Upper {
             if let Some(name) = self.channels.pop_front() {
                 self.give_channel(feed, name, batch);
                 continue;
+            }
+            if self.transit.view.is_some() {
+                return;
             }
             let Some((pattern, pending)) = self.transit.next() else {
                 self.begin_patterns(feed, batch);

@@ -330,6 +330,85 @@ fn very_many_channels_are_listed_in_steps() {
     bench.check(&pattern("/**"));
 }
 
+/// With channels `/many/0` and so on, which take three steps to list.
+fn crowded() -> Bench {
+    let mut bench = Bench::plain();
+    for number in 0..2 * limits::FOLLOW_LIST_MAX + 1_000 {
+        bench.publish(&format!("/many/{number}"), 1);
+    }
+    bench
+}
+
+#[tokio::test(start_paused = true)]
+async fn channels_are_served_while_those_of_a_pattern_are_listed() {
+    let mut bench = crowded();
+    let source = crate::follow::Source::new(Feed::new(Shard::new(Settings::default())));
+    // The feed is the bench's to publish, and the source's to be followed.
+    let swap = |bench: &mut Bench| source.change(|feed| std::mem::swap(feed, &mut bench.feed));
+    swap(&mut bench);
+    let mut following = source.follow(Arc::new(halley_env::SystemClock::new()));
+    swap(&mut bench);
+    following.interest(vec![channel("/other"), pattern("/many/*")], Vec::new());
+    for step in 0..100 {
+        // Channels that are listed already and channels that are not: asked for, grown, erased, begun anew, and new.
+        let mut named = vec![channel("/other")];
+        for number in (step * 40..).step_by(4).take(10) {
+            let [asked, grown, erased, anew] =
+                [0, 1, 2, 3].map(|it| format!("/many/{}", number + it));
+            bench.delete(&erased);
+            bench.delete(&anew);
+            for name in [&asked, &grown, &anew, &format!("{anew}-new"), "/other"] {
+                bench.publish(name, 1);
+            }
+            named.push(channel(&asked));
+        }
+        following.interest(named[1..].to_vec(), Vec::new());
+        swap(&mut bench);
+        let messages = following.next().await.expect("it keeps up");
+        swap(&mut bench);
+        messages.iter().for_each(|message| bench.take(message));
+        named.iter().for_each(|interest| bench.check(interest));
+        assert!(
+            step > 2 || bench.lower.len() < 50,
+            "all were listed before step {step}"
+        );
+        if bench.lower.holds(&pattern("/many/*")) {
+            break;
+        }
+    }
+    bench.check(&pattern("/many/*"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_tasks_run_between_batches_of_windows() {
+    let source = crate::follow::Source::new(crowded().feed);
+    let mut following = source.follow(Arc::new(halley_env::SystemClock::new()));
+    following.interest(vec![pattern("/many/*")], Vec::new());
+    for _ in 0..5 {
+        let other = tokio::spawn(async {});
+        let batch = following.next().await.expect("it keeps up");
+        assert!(matches!(batch[0], Down::Window { .. }) && other.is_finished());
+    }
+}
+
+#[test]
+fn listing_waits_for_the_changes_and_ends_with_its_pattern() {
+    let mut bench = crowded();
+    bench.upper.interest(vec![pattern("/many/*")], &[]);
+    while bench.upper.transit.view.is_none() {
+        bench.poll(NOW);
+    }
+    assert!(bench.upper.settle_in_turn());
+    (0..=limits::FOLLOW_SCAN_MAX).for_each(|_| bench.publish("/many/0", 1));
+    assert_eq!(
+        bench.upper.poll_unsettled(&bench.feed, NOW),
+        Ok(Poll::Again)
+    );
+    assert!(!bench.upper.settle_in_turn() && bench.upper.transit.view.is_some());
+    bench.upper.interest(Vec::new(), &[pattern("/many/*")]);
+    assert!(bench.upper.transit.view.is_none());
+}
+
 #[test]
 fn a_channel_does_not_wait_for_a_pattern_on_its_way() {
     let mut bench = Bench::plain();
