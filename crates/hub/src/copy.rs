@@ -26,6 +26,7 @@ use crate::{
     interests::{Interests, Turnover},
     limits::{LIVE_AGED_MAX, TURN_MIN},
     live::Live,
+    sweeper::Sweeper,
     waves::Waves,
 };
 
@@ -54,6 +55,7 @@ pub(crate) struct CopyState {
     /// The head that the generation before this one ended with.
     pub(crate) last_head: Revision,
     interests: Interests,
+    sweeper: Sweeper,
     /// Readers that have seen more elsewhere, by what they wait for.
     ahead: BTreeMap<AheadKey, Signal>,
     waited: u64,
@@ -77,6 +79,7 @@ impl ShardCopy {
             generation: NonZeroU64::MIN,
             last_head: Revision::ZERO,
             interests: Interests::default(),
+            sweeper: Sweeper::default(),
             ahead: BTreeMap::new(),
             waited: 0,
         };
@@ -165,9 +168,9 @@ impl ShardCopy {
         let now = self.clock.monotonic();
         let mut state = self.lock();
         state.age_live(now);
-        let turnover = state.interests.turn_over(now);
-        state.windows.release_all(&turnover.remove);
-        let due = [state.interests.next_due(), state.live.due()];
+        let turnover = state.turn_over(now);
+        let sweeping = (!state.sweeper.is_done()).then_some(now);
+        let due = [state.interests.next_due(), state.live.due(), sweeping];
         let due = due.into_iter().flatten().min();
         let due = due.map(|due| due.saturating_sub(now).max(TURN_MIN));
         drop(state);
@@ -195,13 +198,15 @@ impl ShardCopy {
         wake.all(&self.waves);
     }
 
-    /// The upstream is gone: this copy knows nothing more, and its readers keep their cursors and wait.
-    pub(crate) fn begin_anew(&self) {
+    /// The upstream is gone: this copy knows nothing more, and its readers keep their cursors and wait. Gives the windows
+    /// that it had, which may take long to free.
+    pub(crate) fn begin_anew(&self) -> Windows<Arc<Event>> {
         let mut wake = Wake::default();
         let mut state = self.lock();
         state.last_head = state.windows.head();
         state.generation = state.generation.saturating_add(1);
-        state.windows.clear();
+        let windows = std::mem::replace(&mut state.windows, Windows::partial());
+        state.sweeper = Sweeper::default();
         state.live = Live::new();
         let followed = state.interests.len();
         state.interests.begin_anew();
@@ -213,6 +218,7 @@ impl ShardCopy {
         drop(state);
         gauge!("halley_channels").decrement(forgotten as f64);
         wake.all(&self.waves);
+        windows
     }
 
     /// Wakes everybody: something concerns all readers of this node.
@@ -242,6 +248,13 @@ impl CopyState {
     /// Takes [`CopyState::wait_for`] back.
     pub(crate) fn wait_no_more(&mut self, key: AheadKey) {
         self.ahead.remove(&key);
+    }
+
+    fn turn_over(&mut self, now: Duration) -> Turnover {
+        let mut turnover = self.interests.turn_over(now);
+        self.sweeper
+            .step(&mut self.windows, &self.interests, &mut turnover);
+        turnover
     }
 
     fn receive(&mut self, down: Down, wake: &mut Wake) {

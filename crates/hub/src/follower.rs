@@ -7,13 +7,14 @@ use std::{sync::Arc, time::Duration};
 
 use halley_env::BoxFuture;
 use halley_log::{FollowEnd, Following, follow::Down};
+use halley_shard::{Event, Windows};
 use tracing::{debug, info, warn};
 
 use crate::{
     cluster_copy::{ClusterCopy, Ending},
     copy::ShardCopy,
     hub::Shared,
-    limits::{BACKOFF_MAX, BACKOFF_MIN},
+    limits::{BACKOFF_MAX, BACKOFF_MIN, SWEPT_MAX},
 };
 
 /// Follows the log for as long as the hub lives.
@@ -88,13 +89,20 @@ impl Follower {
                 }
             }
             drop(following);
-            self.copy.begin_anew();
+            self.free(self.copy.begin_anew());
             backoff = if moved {
                 BACKOFF_MIN
             } else {
                 (backoff * 2).min(BACKOFF_MAX)
             };
             self.rest(backoff).await;
+        }
+    }
+
+    /// Frees `windows`: many of them on another thread, so that this one goes on serving.
+    fn free(&self, windows: Windows<Arc<Event>>) {
+        if windows.len() + windows.count() > SWEPT_MAX {
+            let _done_anyway = self.shared.env().spawn.blocking(Box::new(|| drop(windows)));
         }
     }
 

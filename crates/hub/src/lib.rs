@@ -22,6 +22,7 @@ mod rhythm;
 mod shared_event;
 mod sharing;
 mod subscription;
+mod sweeper;
 mod waves;
 
 pub use cohort::{Cohort, Found, Leaver, Numbered, Place, Written};

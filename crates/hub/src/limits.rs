@@ -26,6 +26,8 @@ pub(crate) const LIVE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 pub(crate) const LIVE_FOR: Duration = Duration::from_secs(15);
 /// So many of those that are too old go at a time.
 pub(crate) const LIVE_AGED_MAX: usize = 1_000;
+/// Names looked at and events dropped at a time, for interests that were given up, and as many for new ones; a window goes whole.
+pub(crate) const SWEPT_MAX: usize = 2_048;
 /// The soonest that a copy is looked through again for what is too old.
 pub(crate) const TURN_MIN: Duration = Duration::from_millis(1);
 /// Readers of one interest that are woken at a time: others that are ready wait behind so many writes, not behind all.

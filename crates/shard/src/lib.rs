@@ -61,4 +61,4 @@ pub use sessions::{
 pub use settings::{Retention, RetentionRule, Settings, SettingsError};
 pub use shares::{Remembered, Shares};
 pub use state::{Applied, Shard};
-pub use windows::{Lookup, Windows};
+pub use windows::{Lookup, Sweep, Windows};

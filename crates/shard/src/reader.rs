@@ -12,6 +12,8 @@ use crate::{
 
 /// Newest events that are looked at for those of a pattern; where that is not enough, its channels are.
 const NEWEST_LOOKED_AT_MAX: usize = 4_096;
+/// Channels of patterns whose windows are merged where their events are rare; with more, the events of all channels are looked at.
+const MERGED_MAX: usize = 256;
 
 /// How much one reading may take. At least one item is given whatever the bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,18 +101,27 @@ impl Reader {
         if after > view.head() {
             return Next::Ahead { head: view.head() };
         }
-        let mut taking = Taking {
+        let begin = || Taking {
             budget,
             bytes: 0,
             items: Vec::new(),
             through: after,
             scanned: 0,
         };
-        let more = if selection.patterns().is_empty() {
-            taking.merge(view, selection, after)
+        let mut taking = begin();
+        let mut more = if selection.patterns().is_empty() {
+            taking.merge(view, selection, &[], after)
         } else {
             taking.scan(view, selection, after)
         };
+        // Merging costs more for each event that is given, and nothing for those of other channels.
+        let is_rare = more && !taking.full() && taking.scanned >= budget.scanned.max(1);
+        if is_rare
+            && let Some(matched) = view.few_matched(selection, budget.scanned.min(MERGED_MAX))
+        {
+            taking = begin();
+            more = taking.merge(view, selection, &matched, after);
+        }
         let through = if more { taking.through } else { view.head() };
         Next::Items {
             items: taking.items,
@@ -151,6 +162,13 @@ impl Reader {
         if selection.patterns().is_empty() {
             let named = selection.channels().iter();
             let windows = named.filter_map(|name| view.window(name));
+            return Some(newest_of(windows, count));
+        }
+        // A channel takes longer to look up than an event to pass.
+        let few = (view.len() / 16).min(NEWEST_LOOKED_AT_MAX);
+        if let Some(matched) = view.few_matched(selection, few) {
+            let names = selection.channels().iter().chain(matched);
+            let windows = names.filter_map(|name| view.window(name));
             return Some(newest_of(windows, count));
         }
         let matches = |held: &&E| selection.matches(held.event().channel());
@@ -244,14 +262,25 @@ impl<E: Retained> Taking<E> {
         true
     }
 
-    /// Few channels: merges their windows. True when the budget ended it.
-    fn merge(&mut self, view: &Windows<E>, selection: &Selection, after: Revision) -> bool {
+    /// Few channels, those named and those `matched` by patterns: merges their windows. True when the budget ended it.
+    fn merge(
+        &mut self,
+        view: &Windows<E>,
+        selection: &Selection,
+        matched: &[&ChannelName],
+        after: Revision,
+    ) -> bool {
         let mut gaps = known_gaps(view, selection, after);
+        gaps.extend(matched.iter().filter_map(|&name| {
+            let floor = view.window(name)?.floor();
+            (floor.revision > after).then(|| trimmed(name.clone(), floor))
+        }));
         gaps.sort_by_key(place);
         let mut gaps = gaps.into_iter().map(Mark::known).peekable();
         let windows = selection
             .channels()
             .iter()
+            .chain(matched.iter().copied())
             .filter_map(|name| view.window(name));
         let mut runs: Vec<_> = windows
             .map(|window| window.after(after).peekable())
@@ -428,63 +457,4 @@ fn known_gaps<E: Retained>(view: &Windows<E>, selection: &Selection, after: Revi
 }
 
 #[cfg(test)]
-mod tests {
-    use std::sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    };
-
-    use super::*;
-    use crate::{ChannelPattern, Content, Event};
-
-    /// An event that notes each look at it.
-    #[derive(Clone, Debug)]
-    struct Watched(Arc<Event>, Arc<AtomicUsize>);
-
-    impl Retained for Watched {
-        fn event(&self) -> &Event {
-            self.1.fetch_add(1, Relaxed);
-            &self.0
-        }
-    }
-
-    #[test]
-    fn the_newest_of_a_quiet_pattern_are_found_without_a_look_at_everything() {
-        let looks = Arc::<AtomicUsize>::default();
-        let mut view = Windows::complete();
-        let name = |text: &str| ChannelName::parse(text).unwrap();
-        let mut revision = Revision::ZERO;
-        let mut publish = |channel: &ChannelName, offset| {
-            revision = revision.next();
-            let time = Time::new(revision.get());
-            let content = Content::default();
-            let event = Event::new(channel.clone(), offset, revision, time, false, &content);
-            if offset == Offset::new(1) {
-                view.insert(channel.clone(), Floor::default(), Vec::new());
-            }
-            view.push(Watched(Arc::new(event), Arc::clone(&looks)));
-        };
-        let quiet = ["/quiet/a", "/quiet/b", "/quiet/c"].map(name);
-        for offset in 1..=100 {
-            quiet
-                .iter()
-                .for_each(|channel| publish(channel, Offset::new(offset)));
-        }
-        let busy = name("/busy");
-        (1..=100_000).for_each(|offset| publish(&busy, Offset::new(offset)));
-
-        let pattern = Interest::Pattern(ChannelPattern::parse("/quiet/*").unwrap());
-        // A channel that is named as well is not counted twice.
-        let selection = Selection::new([pattern, Interest::Channel(quiet[0].clone())]);
-        for count in [1, 7, 300, 1_000] {
-            looks.store(0, Relaxed);
-            let found = Reader::newest(&view, &selection, count).unwrap();
-            let looked = looks.load(Relaxed);
-            assert!(looked <= 2 * (NEWEST_LOOKED_AT_MAX + 300), "{looked}");
-            let matches = |held: &&Watched| selection.matches(held.event().channel());
-            let all = view.newest_first().filter(matches).take(count);
-            let place = |held: &Watched| (held.event().time(), held.event().revision());
-            assert_eq!(found, all.map(place).collect::<Vec<_>>());
-        }
-    }
-}
+mod tests;

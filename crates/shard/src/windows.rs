@@ -5,14 +5,18 @@
 //! another one, a loose one.) Invariant: `index` holds every retained event once, by revision; `floors` every
 //! window whose floor is above zero.
 
+mod release;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::Bound,
     sync::Arc,
 };
 
+pub use self::release::Sweep;
 use crate::{
     Change, Changes, ChannelName, ChannelPattern, Event, Floor, Forgotten, Interest, Retained,
-    Revision, Window,
+    Revision, Selection, Window,
     cow::{Keyed, Ordered, Table},
     name::hash_of,
 };
@@ -37,6 +41,8 @@ pub struct Windows<E> {
 struct Held {
     channels: BTreeSet<ChannelName>,
     patterns: BTreeSet<ChannelPattern>,
+    /// Those with a window that are not among `channels`. In this order a pattern's stand together.
+    unnamed: BTreeSet<ChannelName>,
 }
 
 /// A complete copy knows hashes, of all names; a partial one names, of those held by name.
@@ -230,6 +236,33 @@ impl<E: Retained> Windows<E> {
             .map(|entry| (&entry.name, &entry.window))
     }
 
+    /// Partial copies: the channels that only patterns of `selection` match, each once; some may have no window. `None` where that
+    /// takes a look at more than `most` names.
+    pub(crate) fn few_matched(
+        &self,
+        selection: &Selection,
+        most: usize,
+    ) -> Option<Vec<&ChannelName>> {
+        let held = self.held.as_ref()?;
+        let mut found = Vec::new();
+        for prefix in selection.patterns().iter().map(ChannelPattern::prefix) {
+            for names in [&held.channels, &held.unnamed] {
+                let behind = names.range::<str, _>((Bound::Excluded(prefix), Bound::Unbounded));
+                let below = behind.take_while(|name| name.as_str().starts_with(prefix));
+                found.extend(below.take(most + 1 - found.len()));
+                if found.len() > most {
+                    return None;
+                }
+            }
+        }
+        found.retain(|name| {
+            selection.matches(name) && selection.channels().binary_search(name).is_err()
+        });
+        found.sort_unstable();
+        found.dedup();
+        Some(found)
+    }
+
     /// The channels with a window in one of many small parts, numbered from 0 on; `None` behind the last part.
     pub fn part(&self, number: usize) -> Option<impl Iterator<Item = &ChannelName>> {
         let entries = self.channels.bucket(number)?;
@@ -285,7 +318,10 @@ impl<E: Retained> Windows<E> {
     pub fn hold(&mut self, interest: Interest, as_of: Revision, forgotten: Forgotten) {
         if let Some(held) = &mut self.held {
             match interest {
-                Interest::Channel(name) => held.channels.insert(name),
+                Interest::Channel(name) => {
+                    held.unnamed.remove(&name);
+                    held.channels.insert(name)
+                }
                 Interest::Pattern(pattern) => held.patterns.insert(pattern),
             };
         }
@@ -297,41 +333,6 @@ impl<E: Retained> Windows<E> {
     pub fn remember(&mut self, name: &ChannelName, floor: Floor) {
         if let Tombstones::Held(held) = &mut self.tombstones {
             held.insert(name.clone(), floor);
-        }
-    }
-
-    /// Partial copies: drops `interest` and every window that no other interest holds.
-    pub fn release(&mut self, interest: &Interest) {
-        self.release_all(std::slice::from_ref(interest));
-    }
-
-    /// The same of many: however many patterns are among them, it looks at the windows once.
-    pub fn release_all(&mut self, interests: &[Interest]) {
-        let Some(held) = &mut self.held else { return };
-        let (mut channels, mut patterns) = (Vec::new(), BTreeSet::new());
-        for interest in interests {
-            match interest {
-                Interest::Channel(name) if held.channels.remove(name) => channels.push(name),
-                Interest::Pattern(pattern) => patterns.extend(held.patterns.take(pattern)),
-                Interest::Channel(_) => {}
-            }
-        }
-        let named = channels.iter().copied();
-        let named = named.filter(|name| self.window(name).is_some());
-        let all = self
-            .all()
-            .take(if patterns.is_empty() { 0 } else { self.len() });
-        let matched = all.map(|(name, _)| name);
-        let matched = matched.filter(|name| ChannelPattern::any_matches(&patterns, name));
-        let unwanted = named.chain(matched).filter(|name| !self.wants(name));
-        let unwanted: BTreeSet<ChannelName> = unwanted.cloned().collect();
-        for name in unwanted {
-            self.close(&name);
-        }
-        if let Tombstones::Held(held) = &mut self.tombstones {
-            for name in channels {
-                held.remove(name);
-            }
         }
     }
 
@@ -358,6 +359,11 @@ impl<E: Retained> Windows<E> {
         }
         if let Tombstones::Held(held) = &mut self.tombstones {
             held.remove(&channel);
+        }
+        if let Some(held) = &mut self.held
+            && !held.channels.contains(&channel)
+        {
+            held.unnamed.insert(channel.clone());
         }
         self.channels.insert(Arc::new(Entry {
             name: channel,
@@ -494,6 +500,9 @@ impl<E: Retained> Windows<E> {
         let entry = self.channels.remove(channel.hash64(), channel.as_str())?;
         for held in entry.window.events() {
             self.index.remove(held.event().revision().get());
+        }
+        if let Some(held) = &mut self.held {
+            held.unnamed.remove(channel);
         }
         self.bytes -= entry.window.bytes();
         self.floors.remove(entry.window.floor().revision.get());

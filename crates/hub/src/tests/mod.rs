@@ -11,6 +11,7 @@ mod placing;
 mod reading;
 mod rights;
 mod script;
+mod sweeping;
 mod waiting;
 
 use std::{sync::Arc, time::Duration};

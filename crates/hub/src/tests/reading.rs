@@ -236,8 +236,9 @@ async fn no_shard_starves() {
 #[tokio::test(start_paused = true)]
 async fn others_have_their_turns_while_somebody_looks_for_what_is_rare() {
     let source = Source::new(1, 1);
-    for _ in 0..1_000 {
-        source.publish("/usual");
+    // Too many names begin as its pattern does to look at their windows instead.
+    for number in 0..1_000 {
+        source.publish(&format!("/rare/deeper/{}", number % 20));
     }
     source.publish("/rare/x");
     let hub = hub(&Link::to(&source));
