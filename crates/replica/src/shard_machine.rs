@@ -62,7 +62,7 @@ impl Machine for ShardMachine {
     fn restore(&self, content: Bytes) -> Result<(), Malformed> {
         let shard = codec::decode_snapshot(&content)
             .map_err(|error| Malformed::new("snapshot of a shard", error))?;
-        self.source.change(|feed| feed.replace(shard));
+        drop(self.source.change(|feed| feed.exchange(shard)));
         Ok(())
     }
 }

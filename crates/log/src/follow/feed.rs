@@ -120,8 +120,18 @@ impl Feed {
 
     /// Puts another state in place, as after a snapshot: every follower is behind then.
     pub fn replace(&mut self, shard: Shard) {
-        self.restart();
-        self.shard = shard;
+        drop(self.exchange(shard));
+    }
+
+    /// The same, and gives the feed as it was: that may take long to free, so drop it where nobody waits for this one.
+    #[must_use]
+    pub fn exchange(&mut self, shard: Shard) -> Self {
+        let next = Self {
+            begin: self.end() + 1,
+            bounds: self.bounds,
+            ..Self::new(shard)
+        };
+        std::mem::replace(self, next)
     }
 
     fn restart(&mut self) {
