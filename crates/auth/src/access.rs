@@ -36,7 +36,7 @@ use crate::{
 pub const TOKEN_INVALID: &str = "the token is not valid";
 /// What clients hear when a node keeps events back from their token.
 pub const REVOCATIONS_OUTDATED: &str =
-    "this node could not learn in time which tokens were revoked before these events";
+    "this node could not learn which tokens were revoked before these events";
 /// Bytes of good tokens that are remembered, as texts and as what was read of them: some 50,000 of the usual size.
 const KNOWN_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// What a token takes beside its text.

@@ -95,39 +95,57 @@ impl Revocations {
             at,
             kept_until,
         } = revocation;
-        let mut next = self.clone();
-        next.tokens.retain(|_, kept| *kept >= *at);
-        next.subjects.retain(|_, until| until.kept >= *at);
-        next.all = next.all.filter(|until| until.kept >= *at);
+        if !self.has_room(revoked, *at) {
+            return Err(Full);
+        }
+        // Looking is much quicker than `retain`, and a node that starts may add thousands in a row.
+        if self.is_any_over(*at) {
+            self.tokens.retain(|_, kept| *kept >= *at);
+            self.subjects.retain(|_, until| until.kept >= *at);
+        }
+        self.all = self.all.filter(|until| until.kept >= *at);
         let later = |before: Option<&Until>, issued: u64| Until {
             issued: before.map_or(issued, |before| before.issued.max(issued)),
             kept: before.map_or(*kept_until, |before| before.kept.max(*kept_until)),
         };
         match revoked {
             Revoked::Token(id) => {
-                let kept = next.tokens.entry(id.clone()).or_default();
+                let kept = self.tokens.entry(id.clone()).or_default();
                 *kept = (*kept).max(*kept_until);
             }
             Revoked::Subject(subject, issued) => {
-                let until = later(next.subjects.get(subject), *issued);
-                next.subjects.insert(subject.clone(), until);
+                let until = later(self.subjects.get(subject), *issued);
+                self.subjects.insert(subject.clone(), until);
             }
             Revoked::All(issued) => {
-                let all = later(next.all.as_ref(), *issued);
-                next.subjects.retain(|_, until| until.issued > all.issued);
+                let all = later(self.all.as_ref(), *issued);
+                self.subjects.retain(|_, until| until.issued > all.issued);
                 if all.issued >= *at + EARLY {
                     // All that can be good now are covered.
-                    next.tokens.clear();
+                    self.tokens.clear();
                 }
-                next.all = Some(all);
+                self.all = Some(all);
             }
         }
-        if next.tokens.len() + next.subjects.len() > REVOCATIONS_MAX {
-            return Err(Full);
-        }
-        next.number += 1;
-        *self = next;
+        self.number += 1;
         Ok(())
+    }
+
+    /// Whether `revoked` fits once what is over `at` that time is forgotten.
+    fn has_room(&self, revoked: &Revoked, at: u64) -> bool {
+        let takes_none = match revoked {
+            Revoked::Token(id) => self.tokens.contains_key(id),
+            Revoked::Subject(subject, _) => self.subjects.contains_key(subject),
+            Revoked::All(_) => true,
+        };
+        takes_none
+            || self.tokens.len() + self.subjects.len() < REVOCATIONS_MAX
+            || self.is_any_over(at)
+    }
+
+    fn is_any_over(&self, at: u64) -> bool {
+        self.tokens.values().any(|kept| *kept < at)
+            || self.subjects.values().any(|until| until.kept < at)
     }
 
     /// Its bytes.
@@ -277,6 +295,22 @@ mod tests {
         add(&mut list, Revoked::Token("x".into()), 200).expect("room");
         assert_eq!((list.tokens.len(), list.subjects.len()), (1, 0));
         assert!(list.all.is_none());
+    }
+
+    #[test]
+    fn a_full_list_takes_whom_it_has_and_others_in_the_place_of_one_that_is_over() {
+        let (token, subject) = (Revoked::Token("t".into()), Revoked::Subject("s".into(), 1));
+        let other = Revoked::Token("other".into());
+        for last in [token, subject] {
+            let mut list = Revocations::default();
+            list.tokens
+                .extend((1..REVOCATIONS_MAX).map(|number| (number.to_string(), 900)));
+            add(&mut list, last.clone(), 0).expect("the last place");
+            add(&mut list, last, 10).expect("its own place");
+            assert_eq!(add(&mut list, other.clone(), 110), Err(Full));
+            add(&mut list, other.clone(), 111).expect("the place that is free now");
+            assert_eq!(list.tokens.len() + list.subjects.len(), REVOCATIONS_MAX);
+        }
     }
 
     #[test]
