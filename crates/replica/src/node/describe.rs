@@ -200,6 +200,27 @@ impl Node {
         Some(latest + limits::HEARD_WITHIN >= now)
     }
 
+    /// Waits a moment for news of the node that `text` names: other nodes may know it already. Gives what is left of `deadline`.
+    async fn wait_to_hear_of(
+        &self,
+        text: &str,
+        deadline: Duration,
+    ) -> Result<Duration, AdminError> {
+        let clock = &self.env.clock;
+        let began = clock.monotonic();
+        loop {
+            let waited = clock.monotonic().saturating_sub(began);
+            let is_known = self
+                .state()?
+                .find(text)
+                .is_ok_and(|node| self.is_heard(node).is_some());
+            if is_known || waited >= limits::ASK_MAX.min(deadline / 2) {
+                return Ok(deadline.saturating_sub(waited));
+            }
+            clock.sleep(limits::ASK_AGAIN).await;
+        }
+    }
+
     fn members(&self, state: &Meta, versions: &BTreeMap<NodeId, String>) -> Vec<Member> {
         let member = |(id, row): (&NodeId, &crate::meta::NodeRecord)| Member {
             name: row.name.clone(),
@@ -378,6 +399,7 @@ impl ClusterAdmin for NodeAdmin {
     ) -> BoxFuture<'_, Result<(), AdminError>> {
         let (old, new) = (old.to_owned(), new.to_owned());
         Box::pin(async move {
+            let deadline = self.0.wait_to_hear_of(&new, deadline).await?;
             let state = self.0.state()?;
             let old = to_be_replaced(&state, &old)?;
             let name = new;

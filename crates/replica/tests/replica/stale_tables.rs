@@ -192,3 +192,14 @@ async fn a_publish_that_waits_goes_to_a_leader_that_became_a_voter_meanwhile() {
     let (offset, ()) = tokio::join!(biased; cluster.publish(at, 10), replacing);
     assert_eq!(offset, 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_newcomer_is_no_typing_error_at_a_node_that_hears_of_it_a_moment_late() {
+    let mut cluster = Cluster::three(4).await;
+    let [of_meta, of_shard, behind] = cluster.spread_leaders().await;
+    cluster.cut_between(of_meta, behind);
+    let new = cluster.join(of_meta).await;
+    cluster.net.heal();
+    cluster.replace(behind, of_shard, new).await;
+    cluster.wait_until_is(behind, new, Standing::Voter).await;
+}
