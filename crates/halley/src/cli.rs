@@ -52,7 +52,7 @@ Try it, each in a terminal of its own:
   halley subscribe /chat/lobby
   halley publish /chat/lobby '{\"text\": \"hello\"}'
 
-Exit codes: 0 done, 1 refused by the server, 2 usage, 3 unreachable, 70 internal.";
+Exit codes: 0 done, 1 refused by the server, 2 usage, 3 unreachable, 70 internal, 130 interrupted.";
 
 /// Form of what is printed. Values without a text of their own keep every help short.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -34,6 +34,9 @@ pub(crate) enum Failure {
     /// It is not the user's mistake; starting again may help. Exit code 70 (EX_SOFTWARE).
     #[error("{0}")]
     Internal(String),
+    /// A signal has ended it before its work was done. Exit code 130.
+    #[error("{0}")]
+    Interrupted(String),
 }
 
 impl From<io::Error> for Failure {
@@ -50,6 +53,7 @@ impl Failure {
             Self::Usage(_) => 2,
             Self::Unreachable(_) => 3,
             Self::Internal(_) => INTERNAL,
+            Self::Interrupted(_) => INTERRUPTED,
         }
     }
 
@@ -58,7 +62,8 @@ impl Failure {
         let (Self::Refused { detail, .. }
         | Self::Usage(detail)
         | Self::Unreachable(detail)
-        | Self::Internal(detail)) = &mut self;
+        | Self::Internal(detail)
+        | Self::Interrupted(detail)) = &mut self;
         *detail = reword(detail);
         self
     }
@@ -73,6 +78,7 @@ impl Failure {
                     Self::Usage(detail) => ("usage", detail.as_str()),
                     Self::Unreachable(detail) => ("unreachable", detail.as_str()),
                     Self::Internal(detail) => ("internal", detail.as_str()),
+                    Self::Interrupted(detail) => ("interrupted", detail.as_str()),
                 };
                 json!({"error": {"code": code, "detail": detail}}).to_string()
             }
@@ -84,6 +90,8 @@ impl Failure {
 
 /// Exit code of an error inside: a supervisor starts the program again.
 pub(crate) const INTERNAL: u8 = 70;
+/// The code that shells give to what Ctrl-C has ended.
+const INTERRUPTED: u8 = 130;
 
 /// Ends the process now, as asked, with whatever is still under way.
 pub(crate) fn at_once() -> ! {
@@ -91,10 +99,10 @@ pub(crate) fn at_once() -> ! {
     std::process::exit(0)
 }
 
-/// The same of a command that owes its result: with the code that shells give to what Ctrl-C has ended.
+/// The same of a command that owes its result.
 pub(crate) fn interrupted() -> ! {
     lines::finish();
-    std::process::exit(130)
+    std::process::exit(i32::from(INTERRUPTED))
 }
 
 /// From now on panics are told like everything else that goes to standard error: Rust's own way waits for the reader.

@@ -15,6 +15,8 @@ mod paper;
 #[path = "cli/sessions.rs"]
 mod sessions;
 mod support;
+#[path = "cli/unfinished.rs"]
+mod unfinished;
 
 use std::{
     net::TcpListener,

@@ -91,9 +91,18 @@ impl<'a> Past<'a> {
     /// Prints one answer. Gaps stand before its events, so that it ends where one comes after them.
     async fn print_whole(mut self) -> Result<(), Failure> {
         let mut whole = self.next().await?;
+        let mut outcome = Ok(());
         while !self.is_over {
-            // What has come is worth more than an error; its cursor says where it ends.
-            let Ok(page) = self.next().await else { break };
+            let page = match self.next().await {
+                Ok(page) => page,
+                // What has come is printed all the same.
+                Err(failure) => {
+                    let cursor = &whole.cursor;
+                    outcome =
+                        Err(failure.reworded(|why| format!("{why}; go on with --since {cursor}")));
+                    break;
+                }
+            };
             if !page.gaps.is_empty() && !whole.events.is_empty() {
                 break;
             }
@@ -107,7 +116,7 @@ impl<'a> Past<'a> {
             gaps: whole.gaps.iter().map(GapLine::of).collect(),
         };
         output::line(&form::json(&answer))?;
-        Ok(())
+        outcome
     }
 
     /// Prints a line for each, and says where to go on if there is more.

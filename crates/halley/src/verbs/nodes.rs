@@ -30,7 +30,8 @@ pub(crate) struct Nodes<'a> {
 }
 
 impl<'a> Nodes<'a> {
-    /// The nodes of `server`. A cluster that was reached is waited for as long as `patience`, or `--wait` if that is more.
+    /// The nodes of `server`. A cluster that was reached is waited for as long as `patience`, or `--wait` if that is more,
+    /// and long enough for an attempt at each node.
     ///
     /// # Errors
     /// [`Failure::Usage`] for what can be no address, and for TLS that cannot be meant.
@@ -40,7 +41,9 @@ impl<'a> Nodes<'a> {
         form: Output,
     ) -> Result<Self, Failure> {
         let wait = Duration::from_secs_f64(server.wait);
-        Self::waiting(server, patience.max(wait), wait, form)
+        let names = u32::try_from(server.server.len()).unwrap_or(u32::MAX);
+        let round = ClientConfig::default().attempt.saturating_mul(names);
+        Self::waiting(server, patience.max(wait).max(round), wait, form)
     }
 
     /// The same, where nobody may be reachable for as long as `alone`.

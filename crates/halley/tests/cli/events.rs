@@ -11,7 +11,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use super::*;
 
 /// Runs `halley publish` with `input` on standard input.
-async fn piped(input: &[u8], arguments: &[&str]) -> Output {
+pub(super) async fn piped(input: &[u8], arguments: &[&str]) -> Output {
     let mut command = halley(&[&["publish"], arguments].concat());
     command
         .stdin(Stdio::piped())
@@ -501,7 +501,7 @@ async fn a_reader_that_stalls_does_not_keep_a_command_from_its_end() {
     let subscribe = ["subscribe", "/long", "--since=earliest", "--server", &grpc];
     let publish = ["publish", "/short", "--lines", "--output=json"];
     let publish = [&publish[..], &["--server", &grpc]].concat();
-    for arguments in [&subscribe[..], &publish[..]] {
+    for (arguments, code) in [(&subscribe[..], 0), (&publish[..], 130)] {
         let (_stalls, writer) = pipe().expect("a pipe");
         let mut command = halley(arguments);
         command.stdin(File::open(input.path()).expect("is there"));
@@ -510,7 +510,7 @@ async fn a_reader_that_stalls_does_not_keep_a_command_from_its_end() {
         until("a full pipe", async || is_full(&writer).then_some(())).await;
         process.signal(Signal::TERM);
         let ended = process.end().await;
-        assert_eq!(ended.code(), Some(0), "{}", process.said());
+        assert_eq!(ended.code(), Some(code), "{}", process.said());
     }
     std::fs::remove_file(input.path()).expect("cleans up");
 }

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use super::{
     super::{Nodes, printer::Printer},
     advise, result,
-    source::{Broken, Item, Read, Source},
+    source::{Broken, Item, Read, Source, is_a_file},
 };
 use crate::{cli, cli::Output, exit::Failure, signals::Signals};
 
@@ -281,12 +281,8 @@ impl<'a> Way<'a> {
         nodes: &Nodes<'_>,
         ended: Ended,
     ) -> Result<(), Failure> {
-        if let Some(Sent { number: first, .. }) = self.unanswered.front() {
-            let (unit, last) = (self.source.unit(), self.last);
-            let go_on = self.source.go_on_in_doubt(*first);
-            return Err(Failure::Unreachable(format!(
-                "ended before {unit}s {first} to {last} were answered: they may be published or not; {go_on}"
-            )));
+        if let Some(told) = self.left_unanswered(ended.broken.as_ref()) {
+            return Err(Failure::Unreachable(told));
         }
         let rest = self.rest(
             ended
@@ -313,13 +309,41 @@ impl<'a> Way<'a> {
             return Err(failure.reworded(|detail| format!("{detail}; {rest}")));
         }
         if ended.by_signal {
-            nodes.say(&format!("ended; {rest}"));
+            let told = format!("ended; {rest}");
+            if is_a_file() {
+                return Err(Failure::Interrupted(told));
+            }
+            nodes.say(&told);
         }
         if ended.empty > 0 {
             let lines = if ended.empty == 1 { "line" } else { "lines" };
             nodes.say(&format!("{} empty {lines} left out", ended.empty));
         }
         Ok(())
+    }
+
+    /// What to say if some are not waited for any longer, with what was refused before them or is `broken` behind them.
+    fn left_unanswered(&self, broken: Option<&Broken>) -> Option<String> {
+        let first = self.unanswered.front()?.number;
+        let (unit, last) = (self.source.unit(), self.last);
+        let refused = self.refused.as_ref();
+        let refused =
+            refused.map(|Refused { place, why }| format!("{place}: {why}{}", self.later()));
+        let unanswered = format!(
+            "ended before {unit}s {first} to {last} were answered: they may be published or not"
+        );
+        let mut go_on = self
+            .source
+            .go_on_in_doubt(*self.missing.first().unwrap_or(&first));
+        if !self.missing.is_empty() && matches!(self.source, Source::Lines { .. }) {
+            let missing = ranges(&self.missing);
+            go_on.push_str(&format!(
+                "; that leaves out those of {missing} that stand before it"
+            ));
+        }
+        let broken = broken.map(|broken| broken.why.clone());
+        let parts = [refused, Some(unanswered), Some(go_on), broken];
+        Some(parts.into_iter().flatten().collect::<Vec<_>>().join("; "))
     }
 
     /// What was not sent, and where to go on: `behind` what could not be read, if nothing before it is missing.
@@ -439,6 +463,13 @@ mod tests {
         }
         let answer = way.answer().await;
         assert!(!way.take(answer) && way.is_given_up());
+        // What a signal at this moment would be answered with.
+        let told = way.left_unanswered(None).expect("two have no answer");
+        assert!(
+            told.starts_with("1: ") && told.contains("events 2 to 3"),
+            "{told}"
+        );
+        assert!(told.contains("--skip 0"), "{told}");
         way.abandon().await;
         assert!(way.stream.is_none() && way.unanswered.is_empty());
         assert_eq!(way.later(), "; after it, published or not: 2, 3");

@@ -1,6 +1,10 @@
 //! What standard input has for many publishes: lines of data, or events as other commands printed them.
 
-use std::io::{self, BufRead};
+use std::{
+    fs::File,
+    io::{self, BufRead},
+    os::fd::AsFd as _,
+};
 
 use halley_client::Publish;
 use tokio::sync::mpsc;
@@ -117,7 +121,7 @@ impl Source {
         match self {
             // They are stored in order: the last one that is tells of all before it.
             Self::Lines { event, .. } => format!(
-                "go on behind the last one that is, which `halley history {} --since last:1` shows",
+                "go on behind the last one that is, which `halley history {} --since last:1 --consistency linearizable` shows",
                 event.channel
             ),
             Self::Events { .. } => {
@@ -143,6 +147,13 @@ impl Source {
             Self::Events { .. } => self.go_on_in_doubt(first),
         }
     }
+}
+
+/// Whether standard input is a file. A pipe or a terminal may never end by itself.
+pub(super) fn is_a_file() -> bool {
+    let input = io::stdin().as_fd().try_clone_to_owned().map(File::from);
+    let about = input.and_then(|input| input.metadata());
+    about.is_ok_and(|about| about.is_file())
 }
 
 fn go_on_with_line(number: u64) -> String {
