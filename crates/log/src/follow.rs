@@ -17,6 +17,7 @@
 
 mod feed;
 mod follower;
+mod listing;
 pub(crate) mod message;
 mod upper;
 

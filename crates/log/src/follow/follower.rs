@@ -16,7 +16,7 @@ use halley_env::{BoxFuture, Clock};
 use halley_shard::{Command, Interest, Reply, Revision, Time};
 use tokio::sync::Notify;
 
-use super::{Down, Feed, Poll, Upper};
+use super::{Down, Feed, Poll, Upper, listing::Listings};
 use crate::{FollowEnd, Following, LogError, ReadAnswer, ReadQuery};
 
 /// A [`Feed`] with everybody who waits for it.
@@ -28,6 +28,7 @@ pub struct Source {
     readers: AtomicUsize,
     /// Those who are about to read.
     expected: AtomicUsize,
+    listings: Listings,
 }
 
 #[derive(Debug)]
@@ -49,6 +50,7 @@ impl Source {
             moved: Notify::new(),
             readers: AtomicUsize::new(0),
             expected: AtomicUsize::new(0),
+            listings: Listings::default(),
         })
     }
 
@@ -97,6 +99,14 @@ impl Source {
     #[must_use]
     pub fn read(&self, query: &ReadQuery) -> ReadAnswer {
         match query {
+            ReadQuery::Channels {
+                after: Some(after),
+                pattern,
+                count,
+            } => {
+                let count = *count as usize;
+                ReadAnswer::Channels(self.listings.page(self, pattern.as_ref(), after, count))
+            }
             ReadQuery::Channels { .. } => {
                 let view = self.with(|feed| feed.shard().clone());
                 query.answer(&view)
