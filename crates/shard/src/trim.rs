@@ -91,7 +91,11 @@ impl Shard {
                 }
                 looked -= 1;
                 scan.through = event.revision();
-                if self.settings.rule_of(event.channel()) == scan.rule {
+                // Its own rule first: every scan looks at every event.
+                let own = scan.rule.and_then(|rule| self.settings.rules.get(rule));
+                if own.is_none_or(|rule| rule.channels.matches(event.channel()))
+                    && self.settings.rule_of(event.channel()) == scan.rule
+                {
                     left -= 1;
                     floors.insert(event.channel().clone(), floor_at(event));
                 }
