@@ -294,6 +294,48 @@ impl Part {
         }
     }
 
+    /// See [`crate::Subscription::pass_over`].
+    pub(crate) fn pass_over(&mut self, starts: &[(&Interest, Revision)], scanned: usize) -> bool {
+        let copy = Arc::clone(&self.copy);
+        let state = copy.lock();
+        let is_ahead = self.position < self.settled && state.windows.head() < self.least;
+        let probe = Budget {
+            items: 1,
+            bytes: 1,
+            scanned,
+        };
+        // Whoever keeps up is not far back, and is owed events that may not be retained.
+        // A part that was caught up stays where it was: only from there does `stands_at_head` know what came first.
+        if !self.is_held() || is_ahead || self.keeps_up() || self.caught_up.is_some() {
+            return false;
+        }
+        while !self.keeps_up() {
+            let position = self.position;
+            let later = starts.iter().map(|(_, start)| *start);
+            let Some(until) = later.filter(|start| *start > position).min() else {
+                break;
+            };
+            let begun = starts.iter().filter(|(_, start)| *start <= position);
+            let begun = Selection::new(begun.map(|(interest, _)| (*interest).clone()));
+            let Next::Items { items, through, .. } =
+                Reader::next(&state.windows, &begun, position, probe)
+            else {
+                break;
+            };
+            let quiet = match items.first() {
+                Some(Item::Event(event)) => event.revision().before(),
+                Some(Item::Gap(gap)) => gap.revision.before(),
+                None => through,
+            };
+            self.note_gaps(&state);
+            self.position = position.max(quiet.min(until));
+            if self.position < until {
+                break;
+            }
+        }
+        true
+    }
+
     /// How it stands to its copy now.
     pub(crate) fn standing(&self) -> Standing {
         let state = self.copy.lock();
@@ -329,7 +371,13 @@ impl Part {
         } else if position < self.settled && head < self.least {
             Next::Ahead { head }
         } else if self.keeps_up() {
-            Reader::next(state.live.windows(), selection, position, budget)
+            Reader::next_among(
+                state.live.windows(),
+                &state.windows,
+                selection,
+                position,
+                budget,
+            )
         } else {
             let retained = Reader::next(&state.windows, selection, position, budget);
             shared(retained, &state.live)

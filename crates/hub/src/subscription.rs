@@ -3,6 +3,8 @@
 //! Invariant: all that it is, is a place in each of its shards; whatever it has not taken stays in the
 //! windows that everybody shares.
 
+mod passing;
+
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;

@@ -272,6 +272,14 @@ pub(crate) fn place_of(cluster: Cluster, cursor: &Cursor) -> Place {
     }
 }
 
+fn bytes_of(given: &[Delivery]) -> usize {
+    let bytes = given.iter().map(|delivery| match delivery {
+        Delivery::Event { event, .. } => event.event().retained_bytes(),
+        Delivery::Gap { .. } => 0,
+    });
+    bytes.sum()
+}
+
 /// Reads what somebody wants.
 #[derive(Debug)]
 pub(crate) struct Reading {
@@ -304,22 +312,67 @@ impl Reading {
 
     /// Takes what there is now; whether there is something to give.
     pub(crate) fn look(&mut self, budget: Budget) -> Result<bool, EndReason> {
+        if !self.pass_over(budget) {
+            self.take(budget)?;
+            return Ok(self.has_any());
+        }
+        // Few at a time, while few are new: between two events of a replay may lie millions that nobody wants.
+        let (mut left, mut items) = (budget, 1);
+        loop {
+            let before = self.given.len();
+            let taken = self.take(Budget { items, ..left })?;
+            let new = &self.given[before..];
+            left.items = left.items.saturating_sub(taken);
+            left.bytes = left.bytes.saturating_sub(bytes_of(new));
+            // The first event of the next step comes whatever its size.
+            if taken == 0 || left.items == 0 || left.bytes <= budget.bytes / 2 {
+                break;
+            }
+            items = match new.len() {
+                // Passing over does not help here.
+                0 => left.items,
+                new => left.items.min(2 * new),
+            };
+            self.pass_over(budget);
+        }
+        Ok(self.has_any())
+    }
+
+    /// Moves past what only subscriptions have that begin later; whether some begin much later.
+    fn pass_over(&mut self, budget: Budget) -> bool {
+        let mut is_far = false;
+        for shard in self.cluster.shards.ids() {
+            let here = self
+                .wants
+                .list
+                .iter()
+                .filter(|want| want.is_in(shard, self.cluster));
+            let starts = here.map(|want| (&want.interest, want.after(shard)));
+            let mut places = starts.clone().map(|(_, start)| start);
+            if places
+                .next()
+                .is_some_and(|first| places.any(|start| start != first))
+            {
+                is_far |= self
+                    .subscription
+                    .pass_over(shard, &starts.collect::<Vec<_>>(), budget);
+            }
+        }
+        self.has_taken |= is_far;
+        is_far
+    }
+
+    /// Keeps what is new; how much it took in all.
+    fn take(&mut self, budget: Budget) -> Result<usize, EndReason> {
         let taken = self.subscription.take(budget)?;
+        let count = taken.len();
         self.has_taken |= !taken.is_empty();
         let (wants, cluster) = (&self.wants, self.cluster);
         let new = taken
             .into_iter()
             .filter(|delivery| wants.is_new(delivery, cluster));
         self.given.extend(new);
-        Ok(self.has_any())
-    }
-
-    fn given_bytes(&self) -> usize {
-        let bytes = self.given.iter().map(|delivery| match delivery {
-            Delivery::Event { event, .. } => event.event().retained_bytes(),
-            Delivery::Gap { .. } => 0,
-        });
-        bytes.sum()
+        Ok(count)
     }
 
     /// Whether there is something to give.
@@ -371,7 +424,7 @@ impl Reading {
             let place = place_of(self.cluster, &cursor);
             let is_over = env.clock.monotonic() >= ends;
             // Where a place cannot say that gaps are still to be told: better none of those, but not at any price.
-            let is_full = self.given.len() >= budget.items || self.given_bytes() >= budget.bytes;
+            let is_full = self.given.len() >= budget.items || bytes_of(&self.given) >= budget.bytes;
             let is_told = may_owe || cursor.is_plain() || is_over || is_full;
             if is_told && self.wants.is_reached(&place) {
                 return Ok(Some((self.given, place)));

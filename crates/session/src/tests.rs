@@ -2,6 +2,7 @@
 
 mod clocks;
 mod cohort;
+mod far_back;
 mod giving_up;
 mod lagging;
 mod late;

@@ -14,6 +14,10 @@ use crate::{
 const NEWEST_LOOKED_AT_MAX: usize = 4_096;
 /// Channels of patterns whose windows are merged where their events are rare; with more, the events of all channels are looked at.
 const MERGED_MAX: usize = 256;
+/// So few are merged without finding out whether their events are rare.
+const MERGED_AT_ONCE_MAX: usize = 16;
+/// So few revisions are looked through sooner than a pattern's channels are found.
+const NEAR: usize = 128;
 
 /// How much one reading may take. At least one item is given whatever the bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,6 +99,19 @@ impl Reader {
         after: Revision,
         budget: Budget,
     ) -> Next<E> {
+        Self::next_among(view, view, selection, after, budget)
+    }
+
+    /// The same, where `channels` has a window for every channel of `selection` that has something behind `after` in `view`. If that
+    /// is a partial copy, patterns with few channels are read without a look at the events of others.
+    #[must_use]
+    pub fn next_among<E: Retained, C: Retained>(
+        view: &Windows<E>,
+        channels: &Windows<C>,
+        selection: &Selection,
+        after: Revision,
+        budget: Budget,
+    ) -> Next<E> {
         if !selection.interests().all(|interest| view.holds(&interest)) {
             return Next::NotHeld;
         }
@@ -108,17 +125,19 @@ impl Reader {
             through: after,
             scanned: 0,
         };
+        let few_matched = |most: usize| channels.few_matched(selection, most.min(budget.scanned));
+        let is_near = view.head().get() - after.get() <= NEAR.min(budget.scanned) as u64;
         let mut taking = begin();
         let mut more = if selection.patterns().is_empty() {
             taking.merge(view, selection, &[], after)
+        } else if !is_near && let Some(matched) = few_matched(MERGED_AT_ONCE_MAX) {
+            taking.merge(view, selection, &matched, after)
         } else {
             taking.scan(view, selection, after)
         };
         // Merging costs more for each event that is given, and nothing for those of other channels.
         let is_rare = more && !taking.full() && taking.scanned >= budget.scanned.max(1);
-        if is_rare
-            && let Some(matched) = view.few_matched(selection, budget.scanned.min(MERGED_MAX))
-        {
+        if is_rare && let Some(matched) = few_matched(MERGED_MAX) {
             taking = begin();
             more = taking.merge(view, selection, &matched, after);
         }

@@ -7,6 +7,7 @@ mod level;
 mod live;
 mod lookout;
 mod memory;
+mod passing;
 mod placing;
 mod reading;
 mod rights;

@@ -128,3 +128,31 @@ fn a_partial_copy_reads_a_small_pattern_without_a_look_at_other_channels() {
         assert_eq!(read(scanned), [("event", 1), ("gap", 2), ("event", 5)]);
     }
 }
+
+#[test]
+fn a_loose_copy_is_read_by_the_channels_of_a_partial_one() {
+    // Merged at once, and after a first look has shown that their events are rare.
+    for (count, most) in [(MERGED_AT_ONCE_MAX, 500), (MERGED_AT_ONCE_MAX + 1, 3_000)] {
+        let looks = Arc::<AtomicUsize>::default();
+        let (mut live, mut channels) = (Windows::loose(), Windows::<Arc<Event>>::partial());
+        let others = (0..5_000).map(|number| format!("/b/{number}"));
+        for name in others.chain((0..count).map(|number| format!("/a/{number}"))) {
+            let (name, revision) = (ChannelName::parse(&name).unwrap(), live.head().next());
+            channels.insert(name.clone(), Floor::default(), Vec::new());
+            let (offset, content) = (Offset::new(1), Content::default());
+            let event = Event::new(name, offset, revision, Time::new(1), false, &content);
+            live.add(Watched(Arc::new(event), Arc::clone(&looks)));
+            live.advance(revision);
+        }
+        let selection = Selection::new([Interest::Pattern(ChannelPattern::parse("/a/*").unwrap())]);
+        let budget = Budget {
+            items: 100,
+            bytes: usize::MAX,
+            scanned: 1_000,
+        };
+        looks.store(0, Relaxed);
+        let next = Reader::next_among(&live, &channels, &selection, Revision::ZERO, budget);
+        assert!(matches!(next, Next::Items { items, more: false, .. } if items.len() == count));
+        assert!(looks.load(Relaxed) < most, "{looks:?}");
+    }
+}

@@ -1,0 +1,32 @@
+//! A reader whose interests begin at different places.
+
+use halley_shard::{Budget, Interest, Revision, ShardId};
+
+use super::Subscription;
+
+impl Subscription {
+    /// Moves towards the next item of `shard` that is wanted, without giving anything. `starts` has each of its interests there, and the
+    /// place up to which nothing of that one is wanted. Its reader must still leave out what it does not want.
+    ///
+    /// False, and nothing is done, where one reading of `budget` would come to the last of `starts`, where this node is behind, and for a
+    /// reader that keeps up.
+    pub fn pass_over(
+        &mut self,
+        shard: ShardId,
+        starts: &[(&Interest, Revision)],
+        budget: Budget,
+    ) -> bool {
+        let Some(part) = self.parts.iter_mut().find(|part| part.shard() == shard) else {
+            return false;
+        };
+        let near = part.position().get().saturating_add(budget.items as u64);
+        if starts.iter().all(|(_, start)| start.get() <= near)
+            || !part.pass_over(starts, budget.scanned)
+        {
+            return false;
+        }
+        self.cursor.set(shard, part.position());
+        self.cursor.set_as_of(shard, part.as_of(part.position()));
+        true
+    }
+}
