@@ -299,11 +299,6 @@ impl Part {
         let copy = Arc::clone(&self.copy);
         let state = copy.lock();
         let is_ahead = self.position < self.settled && state.windows.head() < self.least;
-        let probe = Budget {
-            items: 1,
-            bytes: 1,
-            scanned,
-        };
         // Whoever keeps up is not far back, and is owed events that may not be retained.
         // A part that was caught up stays where it was: only from there does `stands_at_head` know what came first.
         if !self.is_held() || is_ahead || self.keeps_up() || self.caught_up.is_some() {
@@ -314,6 +309,12 @@ impl Part {
             let later = starts.iter().map(|(_, start)| *start);
             let Some(until) = later.filter(|start| *start > position).min() else {
                 break;
+            };
+            let way = usize::try_from(until.get() - position.get()).unwrap_or(usize::MAX);
+            let probe = Budget {
+                items: 1,
+                bytes: 1,
+                scanned: scanned.min(way),
             };
             let begun = starts.iter().filter(|(_, start)| *start <= position);
             let begun = Selection::new(begun.map(|(interest, _)| (*interest).clone()));

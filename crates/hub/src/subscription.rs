@@ -189,6 +189,15 @@ impl Subscription {
         budget: Budget,
         may: &mut dyn FnMut() -> bool,
     ) -> Result<Vec<Delivery>, EndReason> {
+        self.take_within(budget, false, may)
+    }
+
+    fn take_within(
+        &mut self,
+        budget: Budget,
+        has_begun: bool,
+        may: &mut dyn FnMut() -> bool,
+    ) -> Result<Vec<Delivery>, EndReason> {
         if let Some(end) = self.ended() {
             return Err(end);
         }
@@ -207,10 +216,11 @@ impl Subscription {
                 break;
             }
             seen += 1;
+            let has_begun = has_begun || left.items < budget.items;
             match self.parts[index].take(left, &self.signal) {
                 Taken::Behind => behind = true,
                 Taken::Items { before, items, .. }
-                    if overdraws(&items, budget, left) || (!items.is_empty() && !may()) =>
+                    if (has_begun && overdraws(&items, left)) || (!items.is_empty() && !may()) =>
                 {
                     self.parts[index].put_back(before);
                     self.start_with(index);
@@ -548,14 +558,9 @@ impl Drop for Presence {
     }
 }
 
-/// Whether `items`, of a part that is not the first, begin with more than is left: they wait for the next
-/// reading then.
-fn overdraws(items: &[Item<SharedEvent>], budget: Budget, left: Budget) -> bool {
-    let spent = left.items < budget.items;
-    spent
-        && items
-            .first()
-            .is_some_and(|item| bytes_of(item) > left.bytes)
+/// Whether `items` begin with more than is left: behind others, they wait for the next reading then.
+fn overdraws(items: &[Item<SharedEvent>], left: Budget) -> bool {
+    items.first().map_or(0, bytes_of) > left.bytes
 }
 
 fn bytes_of(item: &Item<SharedEvent>) -> usize {

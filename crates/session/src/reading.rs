@@ -11,7 +11,7 @@ use halley_hub::{
 use halley_log::Cluster;
 use halley_shard::{
     Budget, ClientAddress, Cursor, Given, Interest, Places, Received, Retained as _, Revision,
-    Session, ShardId, Since,
+    Session, ShardId, Since, level,
 };
 
 use crate::{connect::Begin, limits::LOOK_EVERY};
@@ -287,8 +287,10 @@ pub(crate) struct Reading {
     subscription: Subscription,
     cluster: Cluster,
     given: Vec<Delivery>,
-    /// Something was taken, if only to be left out.
+    /// Something was taken, if only to be left out, or may have been passed over.
     has_taken: bool,
+    /// Passing over stops right before gaps, so places must be able to say that some are owed.
+    may_pass_over: bool,
 }
 
 impl Reading {
@@ -307,25 +309,30 @@ impl Reading {
             cluster,
             given: Vec::new(),
             has_taken: false,
+            may_pass_over: hub.log().feature_level() >= level::OWED_GAPS,
         })
     }
 
     /// Takes what there is now; whether there is something to give.
     pub(crate) fn look(&mut self, budget: Budget) -> Result<bool, EndReason> {
-        if !self.pass_over(budget) {
-            self.take(budget)?;
+        if !(self.may_pass_over && self.pass_over(budget)) {
+            let taken = self.subscription.take(budget)?;
+            self.keep_new(taken);
             return Ok(self.has_any());
         }
         // Few at a time, while few are new: between two events of a replay may lie millions that nobody wants.
         let (mut left, mut items) = (budget, 1);
         loop {
-            let before = self.given.len();
-            let taken = self.take(Budget { items, ..left })?;
-            let new = &self.given[before..];
-            left.items = left.items.saturating_sub(taken);
+            let step = Budget { items, ..left };
+            let taken = match left.bytes < budget.bytes {
+                true => self.subscription.take_more(step)?,
+                false => self.subscription.take(step)?,
+            };
+            let count = taken.len();
+            let new = self.keep_new(taken);
+            left.items = left.items.saturating_sub(count);
             left.bytes = left.bytes.saturating_sub(bytes_of(new));
-            // The first event of the next step comes whatever its size.
-            if taken == 0 || left.items == 0 || left.bytes <= budget.bytes / 2 {
+            if count == 0 || left.items == 0 || left.bytes == 0 {
                 break;
             }
             items = match new.len() {
@@ -338,7 +345,7 @@ impl Reading {
         Ok(self.has_any())
     }
 
-    /// Moves past what only subscriptions have that begin later; whether some begin much later.
+    /// Moves past what only subscriptions have that begin later; false where there is no use in that.
     fn pass_over(&mut self, budget: Budget) -> bool {
         let mut is_far = false;
         for shard in self.cluster.shards.ids() {
@@ -362,17 +369,16 @@ impl Reading {
         is_far
     }
 
-    /// Keeps what is new; how much it took in all.
-    fn take(&mut self, budget: Budget) -> Result<usize, EndReason> {
-        let taken = self.subscription.take(budget)?;
-        let count = taken.len();
+    /// Keeps what is new of `taken`, and shows it.
+    fn keep_new(&mut self, taken: Vec<Delivery>) -> &[Delivery] {
+        let before = self.given.len();
         self.has_taken |= !taken.is_empty();
         let (wants, cluster) = (&self.wants, self.cluster);
         let new = taken
             .into_iter()
             .filter(|delivery| wants.is_new(delivery, cluster));
         self.given.extend(new);
-        Ok(count)
+        &self.given[before..]
     }
 
     /// Whether there is something to give.

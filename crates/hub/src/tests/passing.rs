@@ -61,3 +61,15 @@ async fn a_reader_that_was_caught_up_gets_the_rest_of_a_burst() {
     let given = read_all(&mut reader, late_from).join(" ");
     assert!(given.ends_with("/late/b:1 /late/b:2"), "{given}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_event_that_is_too_large_for_the_rest_of_a_batch_begins_the_next() {
+    let source = Source::new(1, 1);
+    source.publish("/early");
+    let hub = hub(&Link::to(&source));
+    let mut reader = subscribe(&hub, &interests(), Since::Earliest).await;
+    settle().await;
+    let little = Budget { bytes: 1, ..ALL };
+    assert!(reader.take_more(little).unwrap().is_empty());
+    assert_eq!(words(&reader.take(little).unwrap()), ["/early:1"]);
+}
