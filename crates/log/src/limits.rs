@@ -16,6 +16,10 @@ pub const FOLLOW_SCAN_MAX: usize = 1_024;
 pub const FOLLOW_WINDOWS_MAX: usize = 1_024;
 /// Channels looked at by one step that finds those of new patterns, so that other tasks come in between.
 pub const FOLLOW_LIST_MAX: usize = 8_192;
+/// Names that a listing finds ahead for its next pages; with those of channels that are opened later, at most twice as many are kept.
+pub(crate) const LISTED_AHEAD: usize = if cfg!(test) { 32 } else { 32_768 };
+/// Listings of a shard whose names are kept.
+pub(crate) const LISTINGS_MAX: usize = 4;
 /// What a change is charged beyond the bytes of its event.
 pub const CHANGE_OVERHEAD_BYTES: usize = 64;
 /// How late a follower may be told of progress when nothing else is said.

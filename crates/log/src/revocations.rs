@@ -98,7 +98,7 @@ impl Revocations {
         if !self.has_room(revoked, *at) {
             return Err(Full);
         }
-        // Looking is much quicker than `retain`, and a node that starts may add thousands in a row.
+        // Looking is quicker than `retain`, and a node that starts may add thousands in a row.
         if self.is_any_over(*at) {
             self.tokens.retain(|_, kept| *kept >= *at);
             self.subjects.retain(|_, until| until.kept >= *at);

@@ -96,6 +96,8 @@ pub const CUTS_MAX: usize = 100_000;
 pub const CUT_MS: u64 = 3 * SESSION_MS;
 /// Events that one tick may expire.
 pub const EXPIRED_PER_TICK_MAX: usize = 10_000;
+/// Events and channels that one step towards lower limits drops for each of them; a channel goes whole.
+pub(crate) const DROPPED_PER_STEP_MAX: usize = 4_096;
 /// Channels named by one subscription.
 pub const SUBSCRIPTION_CHANNELS_MAX: usize = 64;
 /// Patterns of one subscription.

@@ -2,10 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::{Revision, Settings, Shard};
-
-/// Events and channels that one step drops for each limit, about: some milliseconds of work.
-const DROPPED_MAX: usize = 4_096;
+use crate::{Revision, Settings, Shard, limits::DROPPED_PER_STEP_MAX};
 
 impl Shard {
     /// The next settings on the way to `wanted`: the same, with higher limits of bytes and channels where those would drop much.
@@ -17,7 +14,10 @@ impl Shard {
         let bytes = if channels > wanted.channels_max {
             self.settings.shard_bytes_max
         } else {
-            let oldest = self.windows.events_after(Revision::ZERO).take(DROPPED_MAX);
+            let oldest = self
+                .windows
+                .events_after(Revision::ZERO)
+                .take(DROPPED_PER_STEP_MAX);
             let dropped: u64 = oldest.map(|event| event.retained_bytes() as u64).sum();
             self.windows.bytes() - dropped
         };
@@ -30,10 +30,10 @@ impl Shard {
 
     /// How many channels one step erases, in the order of [`Shard::make_room`]; at least one if there is any.
     fn channels_of_a_step(&self) -> usize {
-        let empty = self.empties.len().min(DROPPED_MAX);
+        let empty = self.empties.len().min(DROPPED_PER_STEP_MAX);
         let (mut dropped, mut others) = (empty, BTreeSet::new());
         for event in self.windows.events_after(Revision::ZERO) {
-            if dropped >= DROPPED_MAX {
+            if dropped >= DROPPED_PER_STEP_MAX {
                 break;
             }
             if others.insert(event.channel()) {
@@ -110,7 +110,7 @@ mod tests {
                     configure(&mut shard, step);
                     let dropped = before - size(&shard);
                     assert!(
-                        dropped < 2 * DROPPED_MAX + 500,
+                        dropped < 2 * DROPPED_PER_STEP_MAX + 500,
                         "{dropped}, {channels}: {wanted:?}"
                     );
                 }

@@ -13,11 +13,7 @@ use std::{
 use halley_shard::{Change, Changes, ChannelName, ChannelPage, ChannelPattern, Shard};
 
 use super::Source;
-
-/// Names that one look finds ahead; with those of channels that are opened later, at most twice as many are kept.
-const AHEAD: usize = if cfg!(test) { 32 } else { 32_768 };
-/// Listings of a shard whose names are kept.
-const LISTINGS_MAX: usize = 4;
+use crate::limits::{LISTED_AHEAD, LISTINGS_MAX};
 
 /// The listings that were gone on with last.
 #[derive(Debug, Default)]
@@ -47,8 +43,8 @@ impl Listings {
         let kept = self.take(pattern, after);
         // Sorting many pays only where they are kept until the next page.
         let wanted = match kept {
-            Some(_) => AHEAD,
-            None => AHEAD.min(count.saturating_mul(4)),
+            Some(_) => LISTED_AHEAD,
+            None => LISTED_AHEAD.min(count.saturating_mul(4)),
         };
         let (view, end, since) = source.with(|feed| {
             let since = kept.as_ref().and_then(|kept| feed.since(kept.next));
@@ -74,7 +70,7 @@ impl Listings {
             page.channels.shrink_to_fit();
             (page, ahead)
         });
-        if page.more && ahead.names.len() <= 2 * AHEAD {
+        if page.more && ahead.names.len() <= 2 * LISTED_AHEAD {
             let mut kept = self.kept();
             kept.push_front(ahead);
             kept.truncate(LISTINGS_MAX);

@@ -4,10 +4,7 @@
 //! This node's copy of the cluster's state may be older than the shard's settings, and a lower limit deletes events for good. For the same reason a new
 //! shard takes nothing from clients before it has the cluster's settings.
 
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::sync::{Arc, atomic::Ordering};
 
 use futures_util::future::join_all;
 use halley_shard::{Command, Revision, Settings, Shares, codec, level};
@@ -21,8 +18,6 @@ use crate::{
     shard::Shard,
 };
 
-/// The pause after a step towards lower limits is as long as the step took, and at most this: the rest was the disks' and the network's.
-const STEP_PAUSE_MAX: Duration = Duration::from_millis(20);
 const UNCONFIRMED: &str = "the shards that this node leads keep their settings, and a new one takes no publish: the leader of meta has not confirmed those that this node knows";
 
 /// What this node's copy of the cluster's state has, where a shard has something else.
@@ -140,9 +135,8 @@ impl Node {
             if !is_applied {
                 return;
             }
-            clock
-                .sleep(clock.monotonic().saturating_sub(began).min(STEP_PAUSE_MAX))
-                .await;
+            let took = clock.monotonic().saturating_sub(began);
+            clock.sleep(took.min(limits::LOWERING_PAUSE_MAX)).await;
         }
     }
 
