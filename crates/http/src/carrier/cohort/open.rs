@@ -398,3 +398,6 @@ impl<K: Kind> Open<K> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;
