@@ -10,6 +10,7 @@ use halley_shard::{Revision, ShardId};
 use crate::{
     access::{SECRET, bearer, token},
     harness::{Answer, Node, PATIENCE},
+    hooks::{allowing, hooked},
 };
 
 /// Settings by which anybody may publish, and read `/public` and the channel of their subject; and the place of the key of [`token`].
@@ -63,4 +64,21 @@ async fn only_a_history_that_needs_its_token_waits_for_revocations() {
         assert_eq!(refused.code(), "no_leader");
         assert!(refused.text().contains(REVOCATIONS_OUTDATED), "{refused:?}");
     }
+}
+
+#[tokio::test]
+async fn a_history_that_a_hook_allows_waits_for_revocations_if_a_token_is_shown() {
+    let auth = hooked(allowing(60).await.0);
+    let _key = auth.keys.add(KeySet::parse(SECRET).expect("a secret"));
+    let node = Node::outdated(HttpConfig {
+        access: Access::new(auth, Env::system()),
+        history_time: Duration::from_millis(200),
+        ..HttpConfig::default()
+    });
+    node.publish("/hooked", "1").await;
+    // The hook may have allowed it for the token's subject.
+    let refused = history(&node, "/hooked").await;
+    assert_eq!(refused.code(), "no_leader");
+    assert!(refused.text().contains(REVOCATIONS_OUTDATED), "{refused:?}");
+    assert_eq!(node.get("/v1/history/hooked", "").await.offsets(), [1]);
 }

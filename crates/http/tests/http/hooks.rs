@@ -20,7 +20,7 @@ use tokio::{
 use crate::harness::{Leaping, Node, Socket, Stream};
 
 /// Where a server is that allows everything for so many seconds, and keeps no connection; and how often it has said who may read.
-async fn allowing(seconds: u64) -> (String, Arc<AtomicUsize>) {
+pub(crate) async fn allowing(seconds: u64) -> (String, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let url = format!("http://{}/may", listener.local_addr().expect("bound"));
     let asked = Arc::<AtomicUsize>::default();
