@@ -6,10 +6,11 @@ use halley_auth::{Access, AuthConfig, KeySet, REVOCATIONS_OUTDATED, Slot, Templa
 use halley_env::Env;
 use halley_http::HttpConfig;
 use halley_shard::{Revision, ShardId};
+use tokio::sync::watch;
 
 use crate::{
     access::{SECRET, bearer, token},
-    harness::{Answer, Node, PATIENCE},
+    harness::{Answer, Node, PATIENCE, Traffic},
     hooks::{allowing, hooked},
 };
 
@@ -49,6 +50,25 @@ async fn a_history_is_refused_for_a_revocation_that_the_log_had_and_the_rights_d
     quiet.expect("the hub hears of the event");
     node.hub.before_events(move || key.renew(KeySet::default()));
     assert_eq!(history(&node, "/private").await.code(), "unauthenticated");
+}
+
+#[tokio::test]
+async fn no_history_gets_an_event_that_follows_its_revocation() {
+    let (config, key) = guarded();
+    let (traffic, mut seen) = watch::channel(Traffic::default());
+    traffic.send_modify(|traffic| traffic.is_held = true);
+    let node = Node::distant(config, traffic.clone());
+    let meanwhile = async {
+        // Its right has been checked by then.
+        let asked = seen.wait_for(|traffic| traffic.histories > 0);
+        let is_asked = tokio::time::timeout(PATIENCE, asked).await.is_ok();
+        assert!(is_asked, "the log was not read");
+        key.renew(KeySet::default());
+        node.publish("/private", "1").await;
+        traffic.send_modify(|traffic| traffic.is_held = false);
+    };
+    let (answer, ()) = tokio::join!(history(&node, "/private"), meanwhile);
+    assert_eq!(answer.code(), "unauthenticated", "{answer:?}");
 }
 
 #[tokio::test]

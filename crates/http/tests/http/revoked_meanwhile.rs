@@ -205,12 +205,8 @@ async fn no_socket_gets_an_event_that_follows_its_revocation() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn no_poll_or_history_gets_an_event_that_follows_its_revocation() {
-    for path in [
-        "/v1/poll/a",
-        "/v1/poll/a?since=last:5",
-        "/v1/history/a?since=last:5",
-    ] {
+async fn no_poll_gets_an_event_that_follows_its_revocation() {
+    for path in ["/v1/poll/a", "/v1/poll/a?since=last:5"] {
         gets_no_secret(1, async |node, shown| repeated(node, path, shown).await).await;
     }
 }

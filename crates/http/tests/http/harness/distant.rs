@@ -1,4 +1,4 @@
-//! A log as an edge has it: answers about changes of sessions take their time, which is as long as a test says.
+//! A log as an edge has it: histories and answers about changes of sessions take their time, which is as long as a test says.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,12 +15,21 @@ pub(crate) struct Distant(pub(crate) Arc<MemoryLog>, pub(crate) watch::Sender<Tr
 /// What goes to and fro.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic {
-    /// Answers about changes of sessions do not come.
+    /// Histories and answers about changes of sessions do not come.
     pub(crate) is_held: bool,
     /// Questions about changes up to some revision.
     pub(crate) questions: usize,
+    /// Histories that were asked for.
+    pub(crate) histories: usize,
     /// Questions how far the leader is.
     pub(crate) barriers: usize,
+}
+
+impl Distant {
+    async fn released(&self) {
+        let mut traffic = self.1.subscribe();
+        drop(traffic.wait_for(|traffic| !traffic.is_held).await);
+    }
 }
 
 impl ShardLog for Distant {
@@ -60,8 +69,10 @@ impl ShardLog for Distant {
             if matches!(query, ReadQuery::SessionsChanged(_)) {
                 let more = usize::from(at_least > Revision::ZERO);
                 self.1.send_modify(|traffic| traffic.questions += more);
-                let mut traffic = self.1.subscribe();
-                drop(traffic.wait_for(|traffic| !traffic.is_held).await);
+                self.released().await;
+            } else if matches!(query, ReadQuery::History { .. }) {
+                self.1.send_modify(|traffic| traffic.histories += 1);
+                self.released().await;
             }
             self.0.read(shard, query, at_least, deadline).await
         })
