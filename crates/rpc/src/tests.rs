@@ -3,6 +3,7 @@
 pub(crate) mod certificates;
 mod cluster;
 mod crowded;
+mod delegating;
 mod follow;
 mod forwarding;
 mod held_back;

@@ -5,12 +5,13 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use bytes::Bytes;
 use halley_env::BoxFuture;
 use halley_log::{
-    Cluster, Following, LogError, ReadAnswer, ReadQuery,
+    LogError,
     quotas::{QuotaConfig, Quotas},
 };
-use halley_shard::{Command, Refusal, Reply, Revision, ShardId, codec, limits::BATCH_EVENTS_MAX};
+use halley_shard::{Command, Refusal, Reply, ShardId, codec, limits::BATCH_EVENTS_MAX};
 
 use super::{
+    delegating::delegate,
     packets::{Counting, Fate},
     *,
 };
@@ -38,13 +39,7 @@ impl Drop for Taken<'_> {
 }
 
 impl ShardLog for Crowded {
-    fn cluster(&self) -> Option<Cluster> {
-        self.log.cluster()
-    }
-
-    fn formed(&self) -> BoxFuture<'_, Cluster> {
-        self.log.formed()
-    }
+    delegate!(log: cluster, formed, follow, read, barrier);
 
     fn submit(
         &self,
@@ -80,28 +75,6 @@ impl ShardLog for Crowded {
             tokio::task::yield_now().await;
             self.log.submit(shard, command, deadline).await
         })
-    }
-
-    fn follow(&self, shard: ShardId) -> Box<dyn Following> {
-        self.log.follow(shard)
-    }
-
-    fn read(
-        &self,
-        shard: ShardId,
-        query: ReadQuery,
-        at_least: Revision,
-        deadline: Duration,
-    ) -> BoxFuture<'_, Result<ReadAnswer, LogError>> {
-        self.log.read(shard, query, at_least, deadline)
-    }
-
-    fn barrier(
-        &self,
-        shard: ShardId,
-        deadline: Duration,
-    ) -> BoxFuture<'_, Result<Revision, LogError>> {
-        self.log.barrier(shard, deadline)
     }
 }
 

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use halley_env::BoxFuture;
-use halley_log::{Cluster, Following, LogError, ReadAnswer, ReadQuery};
-use halley_shard::{Reply, Revision, ShardId};
+use halley_log::LogError;
+use halley_shard::{Reply, ShardId};
 use tokio::sync::Semaphore;
 
-use super::*;
+use super::{delegating::delegate, *};
 use crate::limits::STREAM_IN_FLIGHT_MAX;
 
 /// Stores nothing until there is room; then in the order in which it was asked.
@@ -24,13 +24,7 @@ struct Reluctant {
 }
 
 impl ShardLog for Reluctant {
-    fn cluster(&self) -> Option<Cluster> {
-        self.log.cluster()
-    }
-
-    fn formed(&self) -> BoxFuture<'_, Cluster> {
-        self.log.formed()
-    }
+    delegate!(log: cluster, formed, follow, read, barrier);
 
     fn submit(
         &self,
@@ -53,28 +47,6 @@ impl ShardLog for Reluctant {
             }
             self.log.submit(shard, command, deadline).await
         })
-    }
-
-    fn follow(&self, shard: ShardId) -> Box<dyn Following> {
-        self.log.follow(shard)
-    }
-
-    fn read(
-        &self,
-        shard: ShardId,
-        query: ReadQuery,
-        at_least: Revision,
-        deadline: Duration,
-    ) -> BoxFuture<'_, Result<ReadAnswer, LogError>> {
-        self.log.read(shard, query, at_least, deadline)
-    }
-
-    fn barrier(
-        &self,
-        shard: ShardId,
-        deadline: Duration,
-    ) -> BoxFuture<'_, Result<Revision, LogError>> {
-        self.log.barrier(shard, deadline)
     }
 }
 

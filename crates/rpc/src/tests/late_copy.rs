@@ -4,11 +4,11 @@ use std::sync::Mutex;
 
 use bytes::Bytes;
 use halley_env::BoxFuture;
-use halley_log::{Cluster, Following, LogError, ReadAnswer, ReadQuery};
-use halley_shard::{Command, Reply, Revision, ShardId, codec};
+use halley_log::LogError;
+use halley_shard::{Command, Reply, ShardId, codec};
 use tokio::sync::Notify;
 
-use super::*;
+use super::{delegating::delegate, *};
 
 /// What happens once the first publish is stored.
 #[derive(Clone, Copy, Debug)]
@@ -55,13 +55,7 @@ impl Paused {
 }
 
 impl ShardLog for Paused {
-    fn cluster(&self) -> Option<Cluster> {
-        self.log.cluster()
-    }
-
-    fn formed(&self) -> BoxFuture<'_, Cluster> {
-        self.log.formed()
-    }
+    delegate!(log: cluster, formed, follow, read, barrier);
 
     fn submit(
         &self,
@@ -79,28 +73,6 @@ impl ShardLog for Paused {
             }
             self.log.submit(shard, command, deadline).await
         })
-    }
-
-    fn follow(&self, shard: ShardId) -> Box<dyn Following> {
-        self.log.follow(shard)
-    }
-
-    fn read(
-        &self,
-        shard: ShardId,
-        query: ReadQuery,
-        at_least: Revision,
-        deadline: Duration,
-    ) -> BoxFuture<'_, Result<ReadAnswer, LogError>> {
-        self.log.read(shard, query, at_least, deadline)
-    }
-
-    fn barrier(
-        &self,
-        shard: ShardId,
-        deadline: Duration,
-    ) -> BoxFuture<'_, Result<Revision, LogError>> {
-        self.log.barrier(shard, deadline)
     }
 }
 

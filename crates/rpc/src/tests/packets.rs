@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use halley_env::BoxFuture;
 use halley_log::{
-    Cluster, Following, LogError, ReadAnswer, ReadQuery,
+    LogError, ReadAnswer, ReadQuery,
     quotas::{QuotaConfig, Quotas},
 };
 use halley_shard::{
@@ -20,7 +20,7 @@ use halley_shard::{
 };
 use tokio::sync::{Notify, RwLock};
 
-use super::*;
+use super::{delegating::delegate, *};
 use crate::limits::STREAM_PACKET_MAX;
 
 /// What becomes of a packet.
@@ -85,22 +85,7 @@ impl Counting {
 }
 
 impl ShardLog for Counting {
-    fn cluster(&self) -> Option<Cluster> {
-        self.log.cluster()
-    }
-
-    fn formed(&self) -> BoxFuture<'_, Cluster> {
-        self.log.formed()
-    }
-
-    fn submit(
-        &self,
-        shard: ShardId,
-        command: Bytes,
-        deadline: Duration,
-    ) -> BoxFuture<'_, Result<Reply, LogError>> {
-        self.log.submit(shard, command, deadline)
-    }
+    delegate!(log: cluster, formed, submit, follow, barrier);
 
     fn submit_all<'a>(
         &'a self,
@@ -127,10 +112,6 @@ impl ShardLog for Counting {
         })
     }
 
-    fn follow(&self, shard: ShardId) -> Box<dyn Following> {
-        self.log.follow(shard)
-    }
-
     fn read(
         &self,
         shard: ShardId,
@@ -145,14 +126,6 @@ impl ShardLog for Counting {
             }
             answer
         })
-    }
-
-    fn barrier(
-        &self,
-        shard: ShardId,
-        deadline: Duration,
-    ) -> BoxFuture<'_, Result<Revision, LogError>> {
-        self.log.barrier(shard, deadline)
     }
 }
 

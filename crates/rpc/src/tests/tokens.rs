@@ -2,15 +2,13 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use bytes::Bytes;
 use halley_auth::{
     Access, AuthConfig, KeySet, Minted, REVOCATIONS_OUTDATED, SigningKey, Template, Templates,
 };
 use halley_env::{BoxFuture, Clock, SystemClock};
-use halley_log::{Cluster, Following, LogError, ReadAnswer, ReadQuery};
-use halley_shard::{ChannelName, Reply, Revision, ShardId};
+use halley_shard::{ChannelName, Revision, ShardId};
 
-use super::*;
+use super::{delegating::delegate, *};
 
 const SECRET: &str = r#"{"kty":"oct","k":"AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8"}"#;
 
@@ -37,44 +35,7 @@ impl Clock for Ahead {
 struct Outdated(Arc<MemoryLog>);
 
 impl ShardLog for Outdated {
-    fn cluster(&self) -> Option<Cluster> {
-        self.0.cluster()
-    }
-
-    fn formed(&self) -> BoxFuture<'_, Cluster> {
-        self.0.formed()
-    }
-
-    fn submit(
-        &self,
-        shard: ShardId,
-        command: Bytes,
-        deadline: Duration,
-    ) -> BoxFuture<'_, Result<Reply, LogError>> {
-        self.0.submit(shard, command, deadline)
-    }
-
-    fn follow(&self, shard: ShardId) -> Box<dyn Following> {
-        self.0.follow(shard)
-    }
-
-    fn read(
-        &self,
-        shard: ShardId,
-        query: ReadQuery,
-        at_least: Revision,
-        deadline: Duration,
-    ) -> BoxFuture<'_, Result<ReadAnswer, LogError>> {
-        self.0.read(shard, query, at_least, deadline)
-    }
-
-    fn barrier(
-        &self,
-        shard: ShardId,
-        deadline: Duration,
-    ) -> BoxFuture<'_, Result<Revision, LogError>> {
-        self.0.barrier(shard, deadline)
-    }
+    delegate!(0: cluster, formed, submit, follow, read, barrier);
 
     fn is_current(&self) -> bool {
         false
