@@ -22,6 +22,8 @@ use crate::{client, grants::Verb, kept::Kept};
 
 /// How long an answer may take.
 const WITHIN: Duration = Duration::from_secs(2);
+/// How long a question may wait for its turn. Were this part of [`WITHIN`], a long queue would leave no question time for its answer.
+const TURN_WITHIN: Duration = Duration::from_secs(2);
 /// Questions at a time, of either kind.
 const ASKED_MAX: usize = 64;
 /// Bytes of questions that are remembered with their answers.
@@ -158,11 +160,12 @@ impl Hook {
         turn: Turn,
     ) -> Result<Answer, Unanswered> {
         let clock = &self.env.clock;
+        let _turn = tokio::select! {
+            biased;
+            turn = self.turns[turn as usize].acquire() => turn.expect("it is never closed"),
+            () = clock.sleep(TURN_WITHIN) => return self.remembered(&question).ok_or(Unanswered),
+        };
         let asked = async {
-            let _turn = self.turns[turn as usize]
-                .acquire()
-                .await
-                .expect("it is never closed");
             // Somebody else may have asked the same meanwhile.
             if let Some(answer) = self.remembered(&question) {
                 return Ok(answer);

@@ -313,3 +313,25 @@ async fn a_token_that_ends_while_the_hook_is_asked_again_ends_its_lease() {
     clock.leap(600);
     assert_eq!(renewing.await, Err(Ended::Expired));
 }
+
+#[tokio::test]
+async fn a_question_that_has_waited_for_its_turn_has_its_whole_time() {
+    let (env, clock) = machine();
+    let server = Server::start(Answer::Say(200, r#"{"allow":true,"seconds":60}"#.into())).await;
+    let access = access(asking(&server), &env);
+    let asks = access.caller(None, |_| None).expect("no token, no mistake");
+    let ask = async |number: u32| {
+        let wanted = interest(&format!("/a/{number}")).expect("a name");
+        access.allow(&asks, Verb::Subscribe, &wanted).await.is_ok()
+    };
+    // On this one thread the server answers nothing before the test waits. The first take all turns, and their time passes.
+    let mut first = Box::pin(join_all((0..64).map(&ask)));
+    assert_eq!(tokio::task::unconstrained(&mut first).now_or_never(), None);
+    clock.leap(1);
+    let mut last = Box::pin(ask(64));
+    assert_eq!(last.as_mut().now_or_never(), None);
+    clock.leap(1);
+    assert_eq!(first.await, [false; 64]);
+    clock.leap(1);
+    assert!(last.await);
+}
