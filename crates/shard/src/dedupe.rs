@@ -126,6 +126,8 @@ pub(crate) struct Producers {
     pub(crate) usage: Usage,
     /// Those that did.
     ended: u64,
+    /// Results within the answers of all.
+    results: u64,
 }
 
 impl Producers {
@@ -134,7 +136,15 @@ impl Producers {
             all: Table::new(),
             usage: Usage::new(),
             ended: 0,
+            results: 0,
         }
+    }
+
+    /// About what they take in a snapshot.
+    pub(crate) fn estimated_bytes(&self) -> u64 {
+        const PRODUCER_BYTES: u64 = 48;
+        const RESULT_BYTES: u64 = 24;
+        self.all.len() as u64 * PRODUCER_BYTES + self.results * RESULT_BYTES
     }
 
     pub(crate) fn is_due(&self, now: Time) -> bool {
@@ -157,6 +167,7 @@ impl Producers {
     pub(crate) fn insert(&mut self, producer: Arc<Producer>) {
         self.count(&producer, Usage::add);
         self.ended += u64::from(producer.ended);
+        self.results += producer.results;
         self.all.insert(producer);
     }
 
@@ -164,6 +175,7 @@ impl Producers {
         let producer = self.all.remove(xxh3_64(&id.0), &id)?;
         self.count(&producer, Usage::take);
         self.ended -= u64::from(producer.ended);
+        self.results -= producer.results;
         Some(producer)
     }
 
@@ -302,6 +314,7 @@ impl Producers {
         };
         let answer = Answer { said, submission };
         producer.results += answer.results();
+        self.results += answer.results();
         producer.answers.insert(stamp.sequence, answer);
         let bound = if producer.client {
             limits::CLIENT_RESULTS_MAX
@@ -312,6 +325,7 @@ impl Producers {
             && let Some((sequence, answer)) = producer.answers.pop_first()
         {
             producer.results -= answer.results();
+            self.results -= answer.results();
             producer.stale = producer.stale.max(sequence.saturating_add(1));
         }
     }

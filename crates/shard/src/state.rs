@@ -243,10 +243,11 @@ impl Shard {
         &self.windows
     }
 
-    /// About what its events, keys and sessions take, in bytes.
+    /// About what its events, keys, sessions and remembered answers take, in bytes.
     #[must_use]
     pub fn estimated_bytes(&self) -> u64 {
-        self.windows.bytes() + self.keys.usage.total() + self.sessions.bytes as u64
+        let remembered = self.keys.usage.total() + self.producers.estimated_bytes();
+        self.windows.bytes() + remembered + self.sessions.bytes as u64
     }
 
     /// The stamp of the newest command: running time, which never goes back. Events tell [`Shard::now`].

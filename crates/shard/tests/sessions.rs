@@ -3,9 +3,9 @@
 
 use bytes::Bytes;
 use halley_shard::{
-    ChannelName, ChannelPattern, Command, Common, Cut, Given, Interest, Origin, Places, ProducerId,
-    Received, Reply, Revision, SessionChange, SessionId, SessionOutcome, Settings, Shard, Stamp,
-    Time, codec, level, limits,
+    ChannelName, ChannelPattern, Command, Common, Content, Cut, Given, Interest, Origin, Places,
+    ProducerId, Publication, Received, Reply, Revision, SessionChange, SessionId, SessionOutcome,
+    Settings, Shard, Stamp, Time, codec, level, limits,
 };
 
 const NOON: u64 = 1_800_000_000_000;
@@ -378,4 +378,36 @@ fn a_snapshot_of_sessions_is_no_larger_than_estimated() {
     }
     let (written, estimated) = (place.snapshot().len() as u64, place.shard.estimated_bytes());
     assert!(written <= estimated, "{written} bytes, not {estimated}");
+}
+
+#[test]
+fn the_answers_to_streams_are_in_the_estimate_until_they_are_forgotten() {
+    let mut place = Place::new();
+    let publication = Publication {
+        channel: ChannelName::parse("/a").unwrap(),
+        content: Content::default(),
+        key: None,
+    };
+    for (producer, sequence) in (0..16).flat_map(|one| (1..1_500).map(move |at| (one, at))) {
+        let stamp = Stamp {
+            producer: ProducerId([producer; 16]),
+            sequence,
+            previous: None,
+            origin: Origin::Client {
+                submission: u64::MAX,
+            },
+        };
+        let publications = vec![publication.clone()];
+        place.apply(Command::Publish {
+            stamp,
+            publications,
+        });
+    }
+    let (written, estimated) = (place.snapshot().len() as u64, place.shard.estimated_bytes());
+    assert!(
+        (written..2 * written).contains(&estimated),
+        "{written} bytes, not {estimated}"
+    );
+    place.serve(limits::DEDUPE_MS + 1_000);
+    assert_eq!(place.shard.estimated_bytes(), place.shard.windows().bytes());
 }
