@@ -105,8 +105,8 @@ pub(crate) const ASK_MAX: Duration = Duration::from_secs(2);
 pub(crate) const ASK_AGAIN: Duration = Duration::from_millis(100);
 /// The longest try to have settings confirmed, and the pause after a refusal.
 pub(crate) const CONFIRM_MAX: Duration = Duration::from_secs(16);
-/// The pause after a step towards lower limits is as long as the step took, and at most this: the rest was the disks' and the network's.
-pub(crate) const LOWERING_PAUSE_MAX: Duration = Duration::from_millis(20);
+/// The pause after a step that drops events is as long as the step took, and at most this: the rest was the disks' and the network's.
+pub(crate) const STEP_PAUSE_MAX: Duration = Duration::from_millis(20);
 /// How often nodes whose address is not known for certain are looked for; without a majority, each [`KEEP_EVERY`].
 pub(crate) const FIND_EVERY: Duration = Duration::from_secs(1);
 /// How long an address is not asked again at which this node itself has answered.

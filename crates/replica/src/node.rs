@@ -10,6 +10,7 @@ mod contacts;
 mod copying;
 mod current;
 mod describe;
+mod dropping;
 mod finding;
 mod gone;
 mod hints;

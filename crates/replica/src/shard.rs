@@ -47,6 +47,8 @@ pub(crate) struct Shard {
     pub(crate) own_publishes: Arc<OwnPublishes>,
     /// The last term in which one of its entries found this node's disk full; 0 while it has room.
     pub(crate) full_in_term: AtomicU64,
+    /// A task gives it ticks until nothing old is left.
+    pub(crate) is_expiring: AtomicBool,
     pub(crate) source: Arc<Source>,
     gate: Arc<Gate>,
     packing: Mutex<Option<Task>>,
@@ -154,6 +156,7 @@ impl Shard {
             leaderless: Leaderless::default(),
             own_publishes,
             full_in_term: AtomicU64::new(0),
+            is_expiring: AtomicBool::new(false),
             source,
             gate: Arc::default(),
             packing: Mutex::new(Some(packing)),

@@ -10,7 +10,7 @@ use std::{
 
 use futures_util::future::join_all;
 use halley_log::{settings, shares};
-use halley_shard::{Command, level};
+use halley_shard::level;
 
 use super::{Node, begin::META, held, members::Waits, space::Asked};
 use crate::{
@@ -59,16 +59,10 @@ impl Node {
                     compared = true;
                     self.compare_settings();
                 }
-            } else {
-                self.catch_up_with_age();
-                if self
-                    .shards()
-                    .iter()
-                    .any(|shard| self.awaits_settings(shard))
-                {
-                    self.keep_settings();
-                }
+            } else if self.shards().iter().any(|it| self.awaits_settings(it)) {
+                self.keep_settings();
             }
+            self.catch_up_with_age();
             if now >= spread + limits::SPREAD_EVERY {
                 spread = now;
                 self.spread_leaders().await;
@@ -107,15 +101,6 @@ impl Node {
         if let Some(command) = self.due_in(shard) {
             // Nobody waits for it; it is looked at again.
             shard.packer.push_own(&command);
-        }
-    }
-
-    /// Lets more go of shards that this node leads where one tick a second is not enough.
-    fn catch_up_with_age(&self) {
-        for shard in self.shards().iter().filter(|shard| shard.group.leads()) {
-            if shard.source.with(|feed| feed.shard().lags()) {
-                shard.packer.push_own(&Command::Tick);
-            }
         }
     }
 

@@ -7,14 +7,12 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use futures_util::future::join_all;
-use halley_shard::{Command, Revision, Settings, Shares, codec, level};
+use halley_shard::{Command, Revision, Settings, Shares, level};
 
 use super::Node;
 use crate::{
     limits,
     meta::{Meta, MetaCommand, MetaReply},
-    packer::Outcome,
-    packet::Packet,
     shard::Shard,
 };
 
@@ -116,27 +114,14 @@ impl Node {
 
     /// Gives `shard` what was confirmed in its `term`. Limits that drop much come in steps, with time for publishes between them.
     async fn give(&self, shard: &Shard, term: u64, confirmed: &Differing) {
-        let clock = &self.env.clock;
         while self.term_lacking(shard, confirmed) == Some(term) {
             let step = confirmed.step_for(shard);
             if step == *confirmed {
                 return shard.packer.push_own(&step.command());
             }
-            let began = clock.monotonic();
-            let packet = Packet::of(codec::encode_command(&step.command()));
-            let Ok((_, outcome)) = shard.packer.push(packet) else {
-                return;
-            };
-            let is_applied = tokio::select! {
-                biased;
-                outcome = outcome => matches!(outcome, Ok(Outcome::Replies(_))),
-                () = clock.sleep(limits::CONFIRM_MAX) => false,
-            };
-            if !is_applied {
+            if !self.apply_step(shard, &step.command()).await {
                 return;
             }
-            let took = clock.monotonic().saturating_sub(began);
-            clock.sleep(took.min(limits::LOWERING_PAUSE_MAX)).await;
         }
     }
 

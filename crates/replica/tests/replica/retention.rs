@@ -3,7 +3,9 @@
 use std::{sync::atomic::Ordering, time::Duration};
 
 use halley_log::follow::Down;
-use halley_shard::{Change, ChannelName, ChannelPattern, Content, Interest, Publication, ShardId};
+use halley_shard::{
+    Change, ChannelName, ChannelPattern, Content, Interest, Publication, RetentionRule, ShardId,
+};
 use tokio::time::{sleep, timeout};
 
 use crate::{cluster::Cluster, own_publishes::events};
@@ -110,4 +112,37 @@ async fn a_much_lower_limit_is_reached_in_small_steps() {
         }
     }
     assert_eq!(left, 10);
+}
+
+/// Each rule looks at every event, and one tick at so many only.
+#[tokio::test(start_paused = true)]
+async fn the_last_of_many_ages_is_kept_in_time() {
+    const AGE_MS: u64 = 10_000;
+    let mut cluster = Cluster::new(1, 3);
+    cluster.shards = 1;
+    cluster.settings.retention.age_max_ms = Some(AGE_MS);
+    let name = |text: String| ChannelName::parse(&text).expect("a name");
+    let rules = (0..64).map(|number| RetentionRule {
+        channels: Interest::Channel(name(format!("/ruled/{number}"))),
+        retention: cluster.settings.retention,
+    });
+    cluster.settings.rules = rules.collect();
+    cluster.start_all().await;
+    cluster.served(0).await;
+    for number in 0..80 {
+        let publication = Publication {
+            channel: name(format!("/{number}")),
+            content: Content::default(),
+            key: None,
+        };
+        let published = cluster
+            .publisher(0)
+            .publish(vec![publication; 500], WITHIN)
+            .await;
+        assert!(published.iter().all(Result::is_ok));
+    }
+    cluster.publish(0, 10).await;
+    assert_eq!(events(&cluster, 0, WITHIN).await, 1);
+    sleep(Duration::from_millis(AGE_MS + 4_000)).await;
+    assert_eq!(events(&cluster, 0, WITHIN).await, 0);
 }
