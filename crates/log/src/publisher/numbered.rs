@@ -3,7 +3,7 @@
 //! Invariant: none is refused for a quota, since all behind it would miss it: it waits for its turn. What comes again is paid
 //! for once.
 
-use std::{borrow::Borrow, time::Duration};
+use std::{borrow::Borrow, mem, time::Duration};
 
 use halley_shard::{
     ChannelName, ClientAddress, Origin, ProducerId, Publication, Refusal, Stamp, codec,
@@ -36,6 +36,8 @@ pub struct Admission {
     wait: Duration,
     /// It may begin a channel, and those of its client are counted.
     may_begin_channel: bool,
+    /// It does, and has paid for that.
+    begins_channel: bool,
     /// Tells its client's sending of it from any other.
     sending: Option<u64>,
 }
@@ -52,7 +54,13 @@ impl Admission {
     /// Whether it goes at once. One that does not holds up all that are published together with it.
     #[must_use]
     pub fn is_immediate(&self) -> bool {
-        self.wait.is_zero() && !self.may_begin_channel
+        self.wait.is_zero() && !self.may_begin_channel && !self.begins_channel
+    }
+
+    /// Whether [`Publisher::look_up_channels`] has to ask the log about its channel.
+    #[must_use]
+    pub fn needs_lookup(&self) -> bool {
+        self.may_begin_channel
     }
 }
 
@@ -109,6 +117,7 @@ impl Publisher {
             wait,
             may_begin_channel: quotas.counts_channels(client)
                 && !quotas.is_known(publication.channel.hash64()),
+            begins_channel: false,
             sending: None,
         }
     }
@@ -143,29 +152,38 @@ impl Publisher {
     pub async fn wait_for_turns(&self, admitted: &mut [(Admission, &Publication)]) -> bool {
         let mut has_waited = false;
         for (admission, publication) in admitted {
-            if !admission.is_immediate() {
-                has_waited |= Box::pin(self.wait_for_turn(admission, publication)).await;
-                (admission.wait, admission.may_begin_channel) = (Duration::ZERO, false);
+            if admission.needs_lookup() {
+                Box::pin(self.look_up_channel(admission, publication)).await;
+            }
+            if !admission.wait.is_zero() {
+                self.env.clock.sleep(admission.wait).await;
+                (admission.wait, has_waited) = (Duration::ZERO, true);
+            }
+            if mem::take(&mut admission.begins_channel) {
+                self.quotas.note_known(publication.channel.hash64());
             }
         }
         has_waited
     }
 
-    async fn wait_for_turn(&self, admission: &Admission, publication: &Publication) -> bool {
-        let Admission { client, wait, .. } = *admission;
-        let mut new = Vec::new();
+    /// The first part of [`Publisher::wait_for_turns`]: finds out which of them begin a channel. After it only a quota holds any back.
+    pub async fn look_up_channels(&self, admitted: &mut [(Admission, &Publication)]) {
+        for (admission, publication) in admitted {
+            if admission.needs_lookup() {
+                Box::pin(self.look_up_channel(admission, publication)).await;
+            }
+        }
+    }
+
+    async fn look_up_channel(&self, admission: &mut Admission, publication: &Publication) {
         if let Some(cluster) = self.log.cluster() {
-            let one = std::slice::from_ref(publication);
-            new = self.new_channels(client, one, cluster).await;
+            let (client, one) = (admission.client, std::slice::from_ref(publication));
+            for channel in self.new_channels(client, one, cluster).await {
+                let wait = self.quotas.wait_to_begin_channel(client, channel);
+                (admission.wait, admission.begins_channel) = (admission.wait.max(wait), true);
+            }
         }
-        let waits = (new.iter()).map(|channel| self.quotas.wait_to_begin_channel(client, *channel));
-        let wait = waits.fold(wait, Duration::max);
-        if !wait.is_zero() {
-            self.env.clock.sleep(wait).await;
-        }
-        new.into_iter()
-            .for_each(|channel| self.quotas.note_known(channel));
-        !wait.is_zero()
+        admission.may_begin_channel = false;
     }
 
     async fn submit_admitted(

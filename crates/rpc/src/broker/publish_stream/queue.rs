@@ -1,6 +1,6 @@
 //! The publishes of one stream from when they are taken until they are answered, in their order.
 //!
-//! Each names the stream's previous publish to the same shard. Those that are there go as one packet, which waits for no other,
+//! Each names the stream's previous publish to the same shard. Those that are there go as one packet, which waits for no answer,
 //! so on their way they may overtake, or find no room at their shard's leader. When the turn of such a one comes to be answered, it is handed on
 //! again, and with it all behind it that was refused for its sake; fewer go at a time then. Until then nothing behind it goes: that
 //! would be refused as well, and so on for as long as the client has more.
@@ -8,6 +8,7 @@
 //! Invariant: every publish is answered, in its place; nothing waits for one behind it but in its packet. One whose outcome was unknown once
 //! is never said not to be stored, unless it is refused for good.
 
+mod lookups;
 mod repeats;
 
 use std::{
@@ -26,9 +27,9 @@ use halley_env::BoxFuture;
 use halley_log::{Admission, LogError, PublishError, Stream};
 use halley_shard::{ClientAddress, Cursor, Publication, Published, Refusal, ShardId};
 use halley_wire::Rejection;
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, task::unconstrained};
 
-use self::repeats::Repeats;
+use self::{lookups::Lookups, repeats::Repeats};
 use super::{
     allowance::{self, Spending},
     pace::Pace,
@@ -128,6 +129,7 @@ pub(super) struct Queue {
     /// Of the payloads and channel names of all.
     bytes: usize,
     pace: Pace,
+    lookups: Lookups,
     repeats: Repeats,
     spending: Spending,
     /// Newest number that was stored or refused for good, by shard.
@@ -150,6 +152,7 @@ impl Queue {
             pause: None,
             bytes: 0,
             pace: Pace::default(),
+            lookups: Lookups::default(),
             repeats: Repeats::default(),
             settled: BTreeMap::new(),
         }
@@ -468,9 +471,15 @@ impl Queue {
 
     fn send(&mut self, mut packet: Packet) {
         let broker = Arc::clone(&self.broker);
-        self.on_their_way.push(Box::pin(async move {
+        let needs_lookup = packet.admissions.iter().any(Admission::needs_lookup);
+        let turn = self.lookups.turn(packet.orders[0].1.shard, needs_lookup);
+        let sending = async move {
             let publications = packet.orders.iter().map(|(_, order)| &order.publication);
             let mut admitted: Vec<_> = packet.admissions.drain(..).zip(publications).collect();
+            if let Some(turn) = turn {
+                broker.publisher.look_up_channels(&mut admitted).await;
+                turn.come().await;
+            }
             let (recalled, has_waited) = tokio::select! {
                 biased;
                 Some(Ok(outcome)) = OptionFuture::from(packet.recalled.take()) => (Some(outcome), true),
@@ -488,11 +497,15 @@ impl Queue {
                     broker.publisher.count_recalled(&outcome);
                     vec![outcome]
                 }
-                None if left.is_zero() && packet.may_be_stored => vec![Err(UNKNOWN); admitted.len()],
+                None if left.is_zero() && packet.may_be_stored => {
+                    vec![Err(UNKNOWN); admitted.len()]
+                }
                 None => broker.publisher.publish_admitted(admitted, left).await,
             };
             (packet, outcomes)
-        }));
+        };
+        // Where tokio made a packet yield before it reaches the log, the next one could get there first.
+        self.on_their_way.push(Box::pin(unconstrained(sending)));
     }
 
     fn no_room(&self) -> LogError {

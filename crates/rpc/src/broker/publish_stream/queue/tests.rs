@@ -377,3 +377,24 @@ async fn a_new_channel_counts_once_for_publishes_that_come_together() {
     assert_eq!(tokio::join!(is_stored(2), is_stored(2)), (true, true));
     assert!(!is_stored(3).await);
 }
+
+#[tokio::test(start_paused = true)]
+async fn none_overtakes_one_whose_channel_is_looked_up() {
+    let node = Node::new(0, &[]).await;
+    assert_eq!(node.stream(&[0]).await, [Ok(2)]);
+    // They are there, which the quotas do not know. So many packets use up a task's budget in tokio.
+    let unknown = (2..400).step_by(2);
+    for channel in unknown.clone() {
+        node.publish_without_quota(channel).await;
+    }
+    node.log.delays_reads.store(true, Relaxed);
+    let sent = || node.log.packets().iter().sum::<usize>();
+    let (before, channels) = (sent(), Vec::from_iter(unknown.flat_map(|it| [it, 0])));
+    assert!(
+        answers(node.queue(3, &channels))
+            .await
+            .iter()
+            .all(Result::is_ok)
+    );
+    assert_eq!(sent() - before, channels.len(), "some were sent again");
+}
