@@ -25,6 +25,13 @@ impl Caller {
         self.token.is_some()
     }
 
+    /// Whether it is known to have shown the same as `other`, as a clone has.
+    #[must_use]
+    pub fn is_same_as(&self, other: &Self) -> bool {
+        self.token.as_ref().map(Arc::as_ptr) == other.token.as_ref().map(Arc::as_ptr)
+            && self.headers == other.headers
+    }
+
     /// The same request, had it shown none.
     #[must_use]
     pub fn without_token(self) -> Self {

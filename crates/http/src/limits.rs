@@ -82,7 +82,11 @@ pub(crate) const SOCKET_WAITING_MAX: usize = 1_024;
 pub(crate) const SOCKET_WAITING_BYTES: usize = 1024 * 1024;
 /// With more nothing is read, for so long at most: then it is, and refused.
 pub(crate) const SOCKET_FULL_TIME: Duration = Duration::from_secs(5);
-/// How long a publish with a key may wait there: half of the time for which keys are remembered.
+/// Publishes of one WebSocket that are stored together.
+pub(crate) const SOCKET_BATCH_MAX: usize = 128;
+/// Bytes of their messages; a single one may have more.
+pub(crate) const SOCKET_BATCH_BYTES: usize = 64 * 1024;
+/// How long a publish with a key may wait on a WebSocket: half of the time for which keys are remembered.
 pub(crate) const SOCKET_KEY_WAITS_MAX: Duration = Duration::from_millis(DEDUPE_MS / 2);
 /// How long the client of a WebSocket that ends, or whose node does, may take over an answer: what it has published is not to wait for it.
 pub(crate) const SOCKET_LAST_WRITE_TIME: Duration = Duration::from_secs(1);

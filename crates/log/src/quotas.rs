@@ -206,7 +206,14 @@ impl Quotas {
         inner.pay(client, &inner.publishing(events, bytes), true)
     }
 
-    /// The same of publishes that have an order of their own, and cannot be refused one by one: how long this one has to wait for
+    /// Whether [`Quotas::publish`] can refuse `client` anything.
+    #[must_use]
+    pub fn counts_publishes(&self, client: ClientAddress) -> bool {
+        let prices = self.of(client).map(|inner| inner.publishing(0, 0));
+        prices.iter().flatten().any(|price| price.limit > 0)
+    }
+
+    /// As [`Quotas::publish`], of publishes that have an order of their own, and cannot be refused one by one: how long this one has to wait for
     /// those before it, and what it has paid. One that has had no answer yet is paid for.
     pub(crate) fn wait_to_publish(
         &self,

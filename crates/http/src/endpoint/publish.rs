@@ -93,25 +93,39 @@ async fn store_checked(
     who: &Who,
     publication: Publication,
 ) -> Result<ResultForm, Reject> {
-    let wanted = Interest::Channel(publication.channel.clone());
+    let stored = store_in_channel(front, who, vec![publication])
+        .await?
+        .next();
+    Ok(stored.expect("one publication has one result"))
+}
+
+/// The same for one or more events of one channel. Those behind a refused one may be `aborted`.
+pub(crate) async fn store_in_channel(
+    front: &Front,
+    who: &Who,
+    publications: Vec<Publication>,
+) -> Result<impl Iterator<Item = ResultForm> + use<>, Reject> {
+    let wanted = Interest::Channel(publications[0].channel.clone());
     let allowed = front.access().allow(&who.caller, Verb::Publish, &wanted);
     allowed.await?;
-    let channel = publication.channel.as_str().to_owned();
-    let publishing =
-        front
-            .publisher()
-            .publish_from(who.address, vec![publication], front.config().publish_time);
-    let published = publishing.await.pop();
-    let published = published.expect("one publication has one result");
-    let outcome = published.map(placed);
-    Ok(ResultForm {
-        channel,
-        outcome: outcome.map_err(|error| rejection_of_publish(&error)),
-    })
+    let (publisher, time) = (front.publisher(), front.config().publish_time);
+    let published = publisher
+        .publish_from(who.address, publications, time)
+        .await;
+    Ok(published.into_iter().map(move |published| ResultForm {
+        channel: wanted.as_str().to_owned(),
+        outcome: published
+            .map(placed)
+            .map_err(|error| rejection_of_publish(&error)),
+    }))
 }
 
 /// A publish within all limits, in the name of whoever asks.
-fn checked(front: &Front, who: &Who, form: PublishForm) -> Result<Publication, Rejection> {
+pub(crate) fn checked(
+    front: &Front,
+    who: &Who,
+    form: PublishForm,
+) -> Result<Publication, Rejection> {
     let subject = who.caller.subject().map(str::to_owned);
     check(PublishForm { subject, ..form }, &front.config().limits)
 }

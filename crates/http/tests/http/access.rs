@@ -26,7 +26,7 @@ pub(crate) async fn guarded(cookie: Option<&str>, origins: &[&str]) -> Node {
     Node::configured(config(cookie, origins)).await
 }
 
-fn config(cookie: Option<&str>, origins: &[&str]) -> HttpConfig {
+pub(crate) fn config(cookie: Option<&str>, origins: &[&str]) -> HttpConfig {
     let keys = Keyring::default();
     let _slot = keys.add(KeySet::parse(SECRET).expect("a secret"));
     let news = Template::parse("/news").expect("a channel");

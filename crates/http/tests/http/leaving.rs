@@ -211,7 +211,7 @@ fn leaderless() -> (Node, Arc<Leaping>, watch::Sender<bool>) {
 }
 
 /// Begins a drain, and lets nine tenths of its time pass.
-async fn nearly_drained(node: Node, clock: &Leaping) {
+pub(crate) async fn nearly_drained(node: Node, clock: &Leaping) {
     let address = node.address;
     let mut drained = Box::pin(node.server.drain(Duration::from_secs(10)));
     assert!(drained.as_mut().now_or_never().is_none());

@@ -27,6 +27,7 @@ mod regular_sockets;
 mod regulars;
 mod revoked_meanwhile;
 mod session_tokens;
+mod socket_batches;
 mod socket_tokens;
 mod tls;
 mod together;

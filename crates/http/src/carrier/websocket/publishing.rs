@@ -1,11 +1,13 @@
-//! What a socket publishes: one after the other, so that its events keep their order, beside everything else.
+//! What a socket publishes: one batch after the other, so that its events keep their order, beside everything else. A batch is the
+//! oldest publish and those to the same channel that wait right behind it.
 //!
-//! Invariant: what waits is within its bounds.
+//! Invariant: what waits is within its bounds. No publish is refused because one before it in its batch was.
 
-use std::{fmt, future::ready, sync::Arc};
+use std::{fmt, future::ready, iter, sync::Arc};
 
 use halley_auth::Who;
 use halley_env::BoxFuture;
+use halley_shard::Publication;
 use halley_wire::{
     Code,
     answer::ResultForm,
@@ -17,17 +19,33 @@ use super::waiting::{Arrival, Waiting};
 use crate::{
     endpoint::publish,
     front::Front,
-    limits::SOCKET_KEY_WAITS_MAX,
+    limits::{SOCKET_BATCH_BYTES, SOCKET_BATCH_MAX, SOCKET_KEY_WAITS_MAX},
     meters,
     reject::{Reject, advise_retry},
 };
 
-/// Publishes that wait, and the one that is under way.
+/// Publishes that wait, and the batch that is under way.
 pub(super) struct Publishing {
     front: Arc<Front>,
     waiting: Waiting<(Id, Who, PublishForm)>,
-    under_way: Option<(Id, BoxFuture<'static, Result<ResultForm, Reject>>)>,
+    under_way: Option<Box<Batch>>,
+    /// The next batch may have twice as many as the last one stored: those behind a refused one are sent in vain.
+    stored: usize,
     has_given_up: bool,
+}
+
+type Outcome = Result<ResultForm, Reject>;
+
+/// All but the first of it stay among those that wait until they are answered.
+enum Batch {
+    Sent {
+        first: Id,
+        count: usize,
+        /// See [`store`].
+        outcomes: BoxFuture<'static, Vec<Outcome>>,
+    },
+    /// The first was answered, and at least one outcome is left.
+    Back(std::vec::IntoIter<Outcome>),
 }
 
 impl Publishing {
@@ -36,6 +54,7 @@ impl Publishing {
             front: Arc::clone(front),
             waiting: Waiting::default(),
             under_way: None,
+            stored: 0,
             has_given_up: false,
         }
     }
@@ -64,11 +83,15 @@ impl Publishing {
         self.waiting.push((id, who, form), arrival)
     }
 
-    /// Waits for none any more: the outcome of the one under way is unknown, and the others are refused.
+    /// Waits for none any more: the outcome of those under way is unknown, and the others are refused.
     pub(super) fn give_up(&mut self) {
         self.has_given_up = true;
-        if let Some((_, publishing)) = &mut self.under_way {
-            *publishing = Box::pin(ready(Err(Reject::unknown_outcome())));
+        if let Some(Batch::Sent {
+            count, outcomes, ..
+        }) = self.under_way.as_deref_mut()
+        {
+            let unknown = iter::repeat_with(|| Err(Reject::unknown_outcome()));
+            *outcomes = Box::pin(ready(unknown.take(*count).collect()));
         }
     }
 
@@ -76,10 +99,23 @@ impl Publishing {
     /// socket's `latest`. Cancel-safe.
     pub(super) async fn next(&mut self, latest: &Who) -> Vec<u8> {
         loop {
-            if let Some((id, publishing)) = &mut self.under_way {
-                let result = message(&self.front, *id, publishing.await);
-                self.under_way = None;
-                return result;
+            if let Some(batch) = self.under_way.as_deref_mut() {
+                let (id, mut outcomes) = match batch {
+                    Batch::Sent {
+                        first, outcomes, ..
+                    } => (*first, outcomes.await.into_iter()),
+                    Batch::Back(outcomes) => {
+                        let ((id, ..), _) = self.waiting.pop().expect("it is of the batch");
+                        (id, std::mem::take(outcomes))
+                    }
+                };
+                let outcome = outcomes.next().expect("there is at least one");
+                self.stored += usize::from(outcome.as_ref().is_ok_and(|it| it.outcome.is_ok()));
+                match outcomes.len() {
+                    0 => self.under_way = None,
+                    _ => *batch = Batch::Back(outcomes),
+                }
+                return message(&self.front, id, outcome);
             }
             let Some(((id, mut who, form), arrival)) = self.waiting.pop() else {
                 return std::future::pending().await;
@@ -90,15 +126,48 @@ impl Publishing {
             if !self.front.access().is_still_good(&who.caller) {
                 who = latest.clone();
             }
-            let front = Arc::clone(&self.front);
-            let publishing = async move { stored(&front, &who, form, arrival).await };
-            self.under_way = Some((id, Box::pin(publishing)));
+            let batch = match checked(&self.front, &who, form, arrival) {
+                Ok(first) => self.batch(&who, first, arrival.bytes),
+                Err(reject) => return message(&self.front, id, Err(reject)),
+            };
+            self.stored = 0;
+            self.under_way = Some(Box::new(Batch::Sent {
+                first: id,
+                count: batch.len(),
+                outcomes: Box::pin(store(Arc::clone(&self.front), who, batch)),
+            }));
         }
+    }
+
+    /// `first`, whose message has so many `bytes`, and those that can go with it.
+    fn batch(&self, who: &Who, first: Publication, mut bytes: usize) -> Vec<Publication> {
+        let most = match self
+            .front
+            .publisher()
+            .quotas()
+            .counts_publishes(who.address)
+        {
+            // A quota would refuse a batch as a whole, and charge twice for what is sent again.
+            true => 1,
+            false => (2 * self.stored).clamp(1, SOCKET_BATCH_MAX),
+        };
+        let mut batch = vec![first];
+        for ((_, other, form), arrival) in self.waiting.iter().take(most - 1) {
+            bytes += arrival.bytes;
+            let fits = bytes <= SOCKET_BATCH_BYTES
+                && form.channel == batch[0].channel.as_str()
+                && other.caller.is_same_as(&who.caller);
+            match fits.then(|| checked(&self.front, who, form.clone(), *arrival)) {
+                Some(Ok(next)) => batch.push(next),
+                Some(Err(_)) | None => break,
+            }
+        }
+        batch
     }
 }
 
 /// What a client is told of its publish.
-fn message(front: &Front, id: Id, result: Result<ResultForm, Reject>) -> Vec<u8> {
+fn message(front: &Front, id: Id, result: Outcome) -> Vec<u8> {
     let rng = front.env().rng.as_ref();
     match result {
         Ok(mut form) => {
@@ -126,13 +195,33 @@ fn too_late(front: &Front) -> Reject {
     Reject::new(Code::Overloaded, detail)
 }
 
-/// Publishes one whose turn has come, unless its key may have been forgotten while it waited.
-async fn stored(
+/// The outcomes of the first of `batch`, and of those behind it that are stored or may be. The others get another turn.
+async fn store(front: Arc<Front>, who: Who, mut batch: Vec<Publication>) -> Vec<Outcome> {
+    let code = |it: &ResultForm| it.outcome.as_ref().err().map(|why| why.code);
+    loop {
+        let alone = (batch.len() > 1).then(|| batch[0].clone());
+        let mut results = match publish::store_in_channel(&front, &who, batch).await {
+            Ok(results) => results,
+            Err(reject) => return vec![Err(reject)],
+        };
+        let first = results.next().expect("each publication has a result");
+        if let (Some(alone), Some(Code::Overloaded)) = (alone, code(&first)) {
+            // There may be room for one.
+            batch = vec![alone];
+            continue;
+        }
+        let others = results.take_while(|it| matches!(code(it), None | Some(Code::UnknownOutcome)));
+        return iter::once(first).chain(others).map(Ok).collect();
+    }
+}
+
+/// One whose turn has come, unless it is beyond a limit, or its key may have been forgotten while it waited.
+fn checked(
     front: &Front,
     who: &Who,
     form: PublishForm,
     arrival: Arrival,
-) -> Result<ResultForm, Reject> {
+) -> Result<Publication, Reject> {
     let waited = front.env().clock.monotonic().saturating_sub(arrival.at);
     if form.key.is_some() && waited > SOCKET_KEY_WAITS_MAX {
         let (waited, most) = (waited.as_secs(), SOCKET_KEY_WAITS_MAX.as_secs());
@@ -141,7 +230,7 @@ async fn stored(
         );
         return Err(Reject::new(Code::Overloaded, detail));
     }
-    publish::stored(front, who, form).await
+    Ok(publish::checked(front, who, form)?)
 }
 
 impl fmt::Debug for Publishing {

@@ -63,6 +63,11 @@ impl<T> Waiting<T> {
         Some((item, arrival))
     }
 
+    /// All of them, that one first.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &(T, Arrival)> {
+        self.items.iter()
+    }
+
     /// How many there are.
     pub(super) fn len(&self) -> usize {
         self.items.len()

@@ -1,4 +1,4 @@
-//! A log as an edge has it: histories and answers about changes of sessions take their time, which is as long as a test says.
+//! A log as an edge has it: commands, histories and answers about changes of sessions take their time, which is as long as a test says.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,6 +21,12 @@ pub(crate) struct Traffic {
     pub(crate) questions: usize,
     /// Histories that were asked for.
     pub(crate) histories: usize,
+    /// Commands that were submitted.
+    pub(crate) commands: usize,
+    /// Those after so many wait.
+    pub(crate) commands_max: Option<usize>,
+    /// The command that finds no room.
+    pub(crate) refused: Option<usize>,
     /// Questions how far the leader is.
     pub(crate) barriers: usize,
 }
@@ -51,7 +57,17 @@ impl ShardLog for Distant {
         command: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Reply, LogError>> {
-        self.0.submit(shard, command, deadline)
+        self.1.send_modify(|traffic| traffic.commands += 1);
+        let (number, mut traffic) = (self.1.borrow().commands, self.1.subscribe());
+        Box::pin(async move {
+            let passes = |traffic: &Traffic| traffic.commands_max.is_none_or(|most| number <= most);
+            drop(traffic.wait_for(passes).await);
+            if traffic.borrow().refused == Some(number) {
+                let (what, value, limit) = ("proposals", 1, 1);
+                return Err(LogError::Overloaded { what, value, limit });
+            }
+            self.0.submit(shard, command, deadline).await
+        })
     }
 
     fn follow(&self, shard: ShardId) -> Box<dyn Following> {

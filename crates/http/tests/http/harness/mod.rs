@@ -137,6 +137,20 @@ impl Node {
         Self::publishing(log.clone(), [distant, log], env, (config, quotas))
     }
 
+    /// That publishes to such a log, where no command passes yet.
+    pub(crate) fn held_back(
+        env: Env,
+        settings: (HttpConfig, QuotaConfig),
+    ) -> (Self, watch::Sender<Traffic>) {
+        let (log, traffic) = (one_shard(&env), watch::Sender::<Traffic>::default());
+        traffic.send_modify(|traffic| traffic.commands_max = Some(0));
+        let distant = Arc::new(Distant(log.clone(), traffic.clone()));
+        (
+            Self::publishing(log.clone(), [log, distant], env, settings),
+            traffic,
+        )
+    }
+
     /// Whose clients have these quotas.
     pub(crate) fn limited(config: HttpConfig, quotas: QuotaConfig) -> Self {
         let env = Env::system();
