@@ -7,6 +7,7 @@ mod begin;
 mod empty;
 mod numbered;
 mod quiet;
+mod shared_cut;
 
 use std::{sync::Arc, time::Duration};
 
@@ -384,15 +385,16 @@ impl Connecting {
             return Ok(None);
         }
         self.read_for.clone_from(&record.session);
-        let mut answered = Answered {
+        let answered = Answered {
             given,
             again: begin.again,
             ..Answered::default()
         };
         if confirms {
-            let least = self.least(&record, &begin, answered.given.iter());
-            answered.number = Some(self.number(&place, &least, &begin).await?);
-            return Ok(Some(answered));
+            return self
+                .with_number((&record, &begin), answered, place)
+                .await
+                .map(Some);
         }
         let owes_no_more = !begin.as_of.is_empty() && !place.owes_gaps;
         let is_quiet = answered.given.is_empty() && !self.notes_empty(&record) && !owes_no_more;

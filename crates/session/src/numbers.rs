@@ -5,11 +5,15 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering::SeqCst},
+    },
     time::Duration,
 };
 
 use halley_env::Env;
+use halley_hub::Hub;
 use halley_log::{LogError, Publisher, ReadAnswer, ReadQuery, ShardLog};
 use halley_shard::{
     ClusterId, Command, Common, Cut, Places, Reply, Revision, ShardId, limits::CUT_MARKS,
@@ -19,7 +23,7 @@ use tokio::sync;
 
 use crate::{
     changes::ordered,
-    limits::{CUT_EVERY, CUT_TIME, CUTS_KNOWN, LAG_MAX, READ_TIME},
+    limits::{CUT_EVERY, CUT_TIME, CUTS_KNOWN, CUTS_SHARED_FROM, LAG_MAX, READ_TIME},
     name::Prover,
 };
 
@@ -44,6 +48,12 @@ pub(crate) struct Numbers {
     known: Mutex<Known>,
     /// When a cut was asked for last; held while one is.
     asked: sync::Mutex<Option<Duration>>,
+    /// Answers that need a cut of their own queue here before `asked`, so that a shared cut waits behind one of them at most.
+    own: sync::Mutex<()>,
+    /// How many shared cuts were asked for.
+    shared_count: AtomicU64,
+    /// The last shared cut, and which one of these it was; locked while the next is made.
+    shared: sync::Mutex<(Places, u64)>,
 }
 
 #[derive(Debug, Default)]
@@ -62,6 +72,9 @@ impl Numbers {
             env,
             known: Mutex::default(),
             asked: sync::Mutex::new(None),
+            own: sync::Mutex::default(),
+            shared_count: AtomicU64::new(0),
+            shared: sync::Mutex::default(),
         }
     }
 
@@ -195,23 +208,74 @@ impl Numbers {
         cut: Places,
     ) -> Result<u64, LogError> {
         loop {
-            let mut asked = self.asked.lock().await;
+            let _own = self.own.lock().await;
             // Whoever was waited for may have asked for the same.
             if let Some(number) = self.written(places, least, after) {
                 return Ok(number);
             }
-            let clock = &self.env.clock;
-            if let Some(last) = *asked {
-                let due = last + CUT_EVERY;
-                clock.sleep(due.saturating_sub(clock.monotonic())).await;
-            }
-            *asked = Some(clock.monotonic());
+            let mut asked = self.asked.lock().await;
+            self.wait_until_due(&mut asked).await;
             self.cut(cut.clone()).await?;
             // Others wait for their turn, and would have it first.
             if let Some(number) = self.written(places, least, after) {
                 return Ok(number);
             }
         }
+    }
+
+    /// Whether no cut serves for [`Numbers::write`], and others wait for cuts too: then a [shared](Numbers::shared_cut) one comes sooner.
+    pub(crate) fn needs_shared_cut(
+        &self,
+        places: &[Option<Revision>],
+        least: &[Option<Revision>],
+        after: u64,
+    ) -> bool {
+        places.len() >= CUTS_SHARED_FROM
+            && self.asked.try_lock().is_err()
+            && self.written(places, least, after).is_none()
+    }
+
+    /// The first cut that is asked for from now on for all who wait, at the places that `hub` has come to by then. `None` where an
+    /// earlier one turns out to serve for [`Numbers::write`].
+    pub(crate) async fn shared_cut(
+        self: &Arc<Self>,
+        hub: &Hub,
+        places: &[Option<Revision>],
+        least: &[Option<Revision>],
+        after: u64,
+    ) -> Result<Option<Places>, LogError> {
+        let (numbers, hub) = (Arc::clone(self), hub.clone());
+        let (places, least) = (places.to_vec(), least.to_vec());
+        let before = self.shared_count.load(SeqCst);
+        let sharing = async move {
+            let mut shared = numbers.shared.lock().await;
+            if shared.1 <= before {
+                let mut asked = numbers.asked.lock().await;
+                if numbers.written(&places, &least, after).is_some() {
+                    return Ok(None);
+                }
+                numbers.wait_until_due(&mut asked).await;
+                let count = numbers.shared_count.fetch_add(1, SeqCst) + 1;
+                let mut heads = numbers.nowhere()?;
+                for (shard, head) in (0..).map(ShardId::new).zip(&mut heads) {
+                    *head = hub.delivered(shard);
+                }
+                numbers.cut(heads.clone()).await?;
+                *shared = (heads, count);
+            }
+            Ok(Some(shared.0.clone()))
+        };
+        self.env.unattended("session-cut", Box::pin(sharing)).await
+    }
+
+    /// Until the next cut may be `asked` for.
+    async fn wait_until_due(&self, asked: &mut Option<Duration>) {
+        let clock = &self.env.clock;
+        if let Some(last) = *asked {
+            let due = last + CUT_EVERY;
+            clock.sleep(due.saturating_sub(clock.monotonic())).await;
+        }
+        *asked = Some(clock.monotonic());
     }
 
     fn written(

@@ -272,7 +272,7 @@ pub(crate) fn place_of(cluster: Cluster, cursor: &Cursor) -> Place {
     }
 }
 
-fn bytes_of(given: &[Delivery]) -> usize {
+pub(crate) fn bytes_of(given: &[Delivery]) -> usize {
     let bytes = given.iter().map(|delivery| match delivery {
         Delivery::Event { event, .. } => event.event().retained_bytes(),
         Delivery::Gap { .. } => 0,
@@ -446,6 +446,32 @@ impl Reading {
             }
             self.look(budget)?;
         }
+    }
+
+    /// The events up to `end`, for an answer that has so much room `left`; nothing where they do not fit, where this node is
+    /// not that far, or where there is any gap to tell.
+    pub(crate) fn up_to(mut self, end: &Place, left: Budget) -> Option<Vec<Delivery>> {
+        let taken = self.subscription.take_more(left).ok()?;
+        let reached = place_of(self.cluster, &self.subscription.cursor());
+        let is_short = |(at, end): (&Option<Revision>, &Option<Revision>)| at.is_some() && at < end;
+        if reached.owes_gaps || reached.each.iter().zip(&end.each).any(is_short) {
+            return None;
+        }
+        let mut events = Vec::new();
+        for delivery in taken {
+            let Delivery::Event { event, .. } = &delivery else {
+                return None;
+            };
+            let shard = self
+                .cluster
+                .shards
+                .shard_of(event.event().channel().hash64());
+            let end = (*end.each.get(usize::from(shard.get()))?)?;
+            if event.event().revision() <= end && self.wants.is_new(&delivery, self.cluster) {
+                events.push(delivery);
+            }
+        }
+        Some(events)
     }
 
     /// What was taken so far and lies before the `new` ones came, if that is anything, and the place behind the last of it.

@@ -6,6 +6,7 @@ mod far_back;
 mod giving_up;
 mod lagging;
 mod late;
+mod many_shards;
 mod model;
 mod numbered;
 mod publishers;

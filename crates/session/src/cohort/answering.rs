@@ -12,7 +12,7 @@ use super::{Apart, Cohort, Duty, State};
 use crate::{
     Asked,
     confirming::raise,
-    limits::{GONE_AFTER, NOTED_EVERY_MS, READ_TIME},
+    limits::{CUTS_AWAITED_MAX, CUTS_SHARED_FROM, GONE_AFTER, NOTED_EVERY_MS, READ_TIME},
     numbers::Shown,
     reading::{Place, place_of},
 };
@@ -53,7 +53,7 @@ impl<T> Cohort<T> {
     }
 
     /// Those that are to be answered next, if there are any; each is to be [given](Cohort::give) its events before anything
-    /// else is done. Whoever `may_not` be answered here leaves.
+    /// else is done. Whoever `may_not` be answered here leaves. After `None`, take and ask again while it [has more](Cohort::has_more).
     ///
     /// Whoever gives up waiting for it must [release the others](Cohort::release_others), and may then ask once more.
     ///
@@ -65,12 +65,17 @@ impl<T> Cohort<T> {
     ) -> Result<Option<Batch>, Apart> {
         if self.noting.is_none() {
             self.place_requests().await?;
-            let members = self.due();
+            let (next, members) = (self.next, self.due());
             if members.is_empty() {
                 return Ok(None);
             }
             let place = self.place_for_all().await?;
             if self.kind.acks {
+                if self.await_shared_cut(&place).await? {
+                    // Their batch is made again, with what has come meanwhile: that mostly ends within the cut's reach.
+                    (self.next, self.has_work) = (next, true);
+                    return Ok(None);
+                }
                 let (at, number) = self.number(&place).await?;
                 return Ok(self.batch(members, at, Some(number)));
             }
@@ -141,8 +146,12 @@ impl<T> Cohort<T> {
             return Err(Apart);
         }
         let (seats, shard) = (&self.kept.seats, self.kept.shard);
-        let own = &mut place.each[usize::from(shard.get())];
-        let at = *own.get_or_insert_with(|| seats.told().max(self.as_of));
+        let mut newest = seats.told().max(self.as_of);
+        if self.kind.acks && place.each.len() >= CUTS_SHARED_FROM {
+            // Shared cuts lie there, and a cut numbers no place before itself.
+            newest = newest.max(self.sessions.hub().delivered(shard));
+        }
+        let at = *place.each[usize::from(shard.get())].get_or_insert(newest);
         let (log, env) = (self.sessions.hub().log(), self.sessions.env());
         tokio::select! {
             biased;
@@ -150,6 +159,21 @@ impl<T> Cohort<T> {
             () = env.clock.sleep(READ_TIME) => return Err(Apart),
         }
         Ok(place)
+    }
+
+    /// Waits for the next shared cut if none serves for `place`; whether it did.
+    async fn await_shared_cut(&mut self, place: &Place) -> Result<bool, Apart> {
+        let (hub, numbers) = (self.sessions.hub(), self.sessions.numbers());
+        if self.cuts_awaited == CUTS_AWAITED_MAX
+            || !numbers.needs_shared_cut(&place.each, &self.least, self.cut)
+        {
+            self.cuts_awaited = 0;
+            return Ok(false);
+        }
+        self.cuts_awaited += 1;
+        let sharing = numbers.shared_cut(hub, &place.each, &self.least, self.cut);
+        sharing.await.map_err(|_| Apart)?;
+        Ok(true)
     }
 
     /// The number of `place`, and what is read of it when it comes back.
