@@ -45,6 +45,7 @@ const BENCHES: &[(&str, &str)] = &[
     ("halley", "compare"),
     ("halley", "connections"),
     ("halley", "fanout"),
+    ("halley", "large"),
     ("halley", "latency"),
     ("halley", "publish"),
     ("halley", "replicated"),

@@ -16,9 +16,9 @@ use std::{
 
 use halley_client::{Client, ClientConfig};
 use halley_env::Env;
-use tests::{process, until};
+use tests::process;
 
-pub(crate) use tests::{ports, process::Announced};
+pub(crate) use tests::{http, ports, process::Announced, until, within};
 
 /// Ends `dev` with the benchmark, and with it its nodes.
 pub(crate) struct Dev {
