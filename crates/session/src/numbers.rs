@@ -231,7 +231,7 @@ impl Numbers {
         after: u64,
     ) -> bool {
         places.len() >= CUTS_SHARED_FROM
-            && self.asked.try_lock().is_err()
+            && (self.own.try_lock().is_err() || self.shared.try_lock().is_err())
             && self.written(places, least, after).is_none()
     }
 

@@ -161,7 +161,7 @@ impl<T> Cohort<T> {
         Ok(place)
     }
 
-    /// Waits for the next shared cut if none serves for `place`; whether it did.
+    /// Waits for the next shared cut if none serves for `place`; whether the batch has to go on to that cut.
     async fn await_shared_cut(&mut self, place: &Place) -> Result<bool, Apart> {
         let (hub, numbers) = (self.sessions.hub(), self.sessions.numbers());
         if self.cuts_awaited == CUTS_AWAITED_MAX
@@ -170,10 +170,10 @@ impl<T> Cohort<T> {
             self.cuts_awaited = 0;
             return Ok(false);
         }
-        self.cuts_awaited += 1;
         let sharing = numbers.shared_cut(hub, &place.each, &self.least, self.cut);
-        sharing.await.map_err(|_| Apart)?;
-        Ok(true)
+        let is_ahead = sharing.await.map_err(|_| Apart)?.is_some();
+        self.cuts_awaited = if is_ahead { self.cuts_awaited + 1 } else { 0 };
+        Ok(is_ahead)
     }
 
     /// The number of `place`, and what is read of it when it comes back.
