@@ -391,10 +391,8 @@ impl Connecting {
             ..Answered::default()
         };
         if confirms {
-            return self
-                .with_number((&record, &begin), answered, place)
-                .await
-                .map(Some);
+            let numbering = self.with_number((&record, &begin), answered, place);
+            return numbering.await.map(Some);
         }
         let owes_no_more = !begin.as_of.is_empty() && !place.owes_gaps;
         let is_quiet = answered.given.is_empty() && !self.notes_empty(&record) && !owes_no_more;
