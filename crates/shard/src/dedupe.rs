@@ -25,6 +25,8 @@ pub(crate) struct Producer {
     pub(crate) answers: Ordered<Answer>,
     /// Results within `answers`.
     pub(crate) results: u64,
+    /// About what `answers` take in a snapshot.
+    pub(crate) bytes: u64,
     /// Sequences below this one are not remembered any more; they may begin at zero.
     pub(crate) stale: u64,
     pub(crate) touched: Time,
@@ -87,9 +89,26 @@ impl Answer {
             },
         }
     }
+
+    /// About what it takes in a snapshot.
+    fn estimated_bytes(&self) -> u64 {
+        const RESULT_BYTES: u64 = 24;
+        let outcomes = match &self.said {
+            Said::Other(reply) if let Reply::Sessions(outcomes) = &**reply => outcomes.len(),
+            Said::One(_) | Said::Other(_) => 0,
+        };
+        self.results() * RESULT_BYTES + outcomes as u64
+    }
 }
 
 impl Producer {
+    /// Remembers the answer to a `sequence` that has none yet.
+    pub(crate) fn keep(&mut self, sequence: u64, answer: Answer) {
+        self.results += answer.results();
+        self.bytes += answer.estimated_bytes();
+        self.answers.insert(sequence, answer);
+    }
+
     fn is_old(&self, now: Time) -> bool {
         if self.ended {
             self.touched.get().saturating_add(limits::ENDED_MS) <= now.get()
@@ -126,8 +145,8 @@ pub(crate) struct Producers {
     pub(crate) usage: Usage,
     /// Those that did.
     ended: u64,
-    /// Results within the answers of all.
-    results: u64,
+    /// About what the answers of all take in a snapshot.
+    bytes: u64,
 }
 
 impl Producers {
@@ -136,15 +155,14 @@ impl Producers {
             all: Table::new(),
             usage: Usage::new(),
             ended: 0,
-            results: 0,
+            bytes: 0,
         }
     }
 
     /// About what they take in a snapshot.
     pub(crate) fn estimated_bytes(&self) -> u64 {
         const PRODUCER_BYTES: u64 = 48;
-        const RESULT_BYTES: u64 = 24;
-        self.all.len() as u64 * PRODUCER_BYTES + self.results * RESULT_BYTES
+        self.all.len() as u64 * PRODUCER_BYTES + self.bytes
     }
 
     pub(crate) fn is_due(&self, now: Time) -> bool {
@@ -167,7 +185,7 @@ impl Producers {
     pub(crate) fn insert(&mut self, producer: Arc<Producer>) {
         self.count(&producer, Usage::add);
         self.ended += u64::from(producer.ended);
-        self.results += producer.results;
+        self.bytes += producer.bytes;
         self.all.insert(producer);
     }
 
@@ -175,7 +193,7 @@ impl Producers {
         let producer = self.all.remove(xxh3_64(&id.0), &id)?;
         self.count(&producer, Usage::take);
         self.ended -= u64::from(producer.ended);
-        self.results -= producer.results;
+        self.bytes -= producer.bytes;
         Some(producer)
     }
 
@@ -285,6 +303,7 @@ impl Producers {
                 client: matches!(stamp.origin, Origin::Client { .. }),
                 answers: Ordered::new(),
                 results: 0,
+                bytes: 0,
                 stale: 0,
                 touched: now,
                 from,
@@ -312,10 +331,8 @@ impl Producers {
             Origin::Node => None,
             Origin::Client { submission } => Some(submission),
         };
-        let answer = Answer { said, submission };
-        producer.results += answer.results();
-        self.results += answer.results();
-        producer.answers.insert(stamp.sequence, answer);
+        self.bytes -= producer.bytes;
+        producer.keep(stamp.sequence, Answer { said, submission });
         let bound = if producer.client {
             limits::CLIENT_RESULTS_MAX
         } else {
@@ -325,9 +342,10 @@ impl Producers {
             && let Some((sequence, answer)) = producer.answers.pop_first()
         {
             producer.results -= answer.results();
-            self.results -= answer.results();
+            producer.bytes -= answer.estimated_bytes();
             producer.stale = producer.stale.max(sequence.saturating_add(1));
         }
+        self.bytes += producer.bytes;
     }
 }
 

@@ -411,3 +411,21 @@ fn the_answers_to_streams_are_in_the_estimate_until_they_are_forgotten() {
     place.serve(limits::DEDUPE_MS + 1_000);
     assert_eq!(place.shard.estimated_bytes(), place.shard.windows().bytes());
 }
+
+#[test]
+fn the_answers_to_many_changes_are_in_the_estimate() {
+    let mut place = Place::new();
+    place.change(ONE, attach(&["/a"], &[1]));
+    for _ in 0..100 {
+        let (stamp, changes) = (place.stamp(), vec![(ONE, attach(&["/a"], &[1])); 200]);
+        place.apply(Command::Sessions { stamp, changes });
+    }
+    let (snapshot, estimated) = (place.snapshot(), place.shard.estimated_bytes());
+    let written = snapshot.len() as u64;
+    assert!(
+        (written..2 * written).contains(&estimated),
+        "{written} bytes, not {estimated}"
+    );
+    let restored = codec::decode_snapshot(&snapshot).unwrap();
+    assert_eq!(restored.estimated_bytes(), estimated);
+}

@@ -246,6 +246,7 @@ fn take_producer(input: &mut Bytes, whole: bool) -> Result<Producer, DecodeError
         client: take_flag(input, "client")?,
         answers: Ordered::new(),
         results: 0,
+        bytes: 0,
         stale: take_number(input, "stale sequence")?,
         touched: Time::take(input)?,
         from: take_client(input, whole)?,
@@ -262,9 +263,7 @@ fn take_producer(input: &mut Bytes, whole: bool) -> Result<Producer, DecodeError
         };
         let submission = Codec::take(input)?;
         let said = Reply::take(input)?.into();
-        let answer = Answer { said, submission };
-        producer.results += answer.results();
-        producer.answers.insert(sequence, answer);
+        producer.keep(sequence, Answer { said, submission });
     }
     Ok(producer)
 }

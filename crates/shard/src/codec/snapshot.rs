@@ -331,6 +331,7 @@ fn put_producer(producer: &Producer, whole: bool, out: &mut BytesMut) {
         client,
         answers,
         results: _,
+        bytes: _,
         stale,
         touched,
         from,
