@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use halley_auth::{Verb, Who};
 use halley_log::{BatchError, BatchItem};
-use halley_shard::{Cursor, Interest, Publication, Published};
+use halley_shard::{ChannelName, Cursor, Interest, Publication, Published};
 use halley_wire::{
     Rejection,
     answer::{ResultForm, result, results},
@@ -93,31 +93,49 @@ async fn store_checked(
     who: &Who,
     publication: Publication,
 ) -> Result<ResultForm, Reject> {
-    let stored = store_in_channel(front, who, vec![publication])
-        .await?
-        .next();
+    let allowed = Allowed::to(front, who, &publication.channel).await?;
+    let stored = allowed.store(vec![publication]).await.next();
     Ok(stored.expect("one publication has one result"))
 }
 
-/// The same for one or more events of one channel. Those behind a refused one may be `aborted`.
-pub(crate) async fn store_in_channel(
-    front: &Front,
-    who: &Who,
-    publications: Vec<Publication>,
-) -> Result<impl Iterator<Item = ResultForm> + use<>, Reject> {
-    let wanted = Interest::Channel(publications[0].channel.clone());
-    let allowed = front.access().allow(&who.caller, Verb::Publish, &wanted);
-    allowed.await?;
-    let (publisher, time) = (front.publisher(), front.config().publish_time);
-    let published = publisher
-        .publish_from(who.address, publications, time)
-        .await;
-    Ok(published.into_iter().map(move |published| ResultForm {
-        channel: wanted.as_str().to_owned(),
-        outcome: published
-            .map(placed)
-            .map_err(|error| rejection_of_publish(&error)),
-    }))
+/// Somebody who was allowed to publish to a channel.
+pub(crate) struct Allowed<'a> {
+    front: &'a Front,
+    who: &'a Who,
+    channel: Interest,
+}
+
+impl<'a> Allowed<'a> {
+    /// Asks whether `who` may publish to `channel`.
+    pub(crate) async fn to(
+        front: &'a Front,
+        who: &'a Who,
+        channel: &ChannelName,
+    ) -> Result<Self, Reject> {
+        let channel = Interest::Channel(channel.clone());
+        let allowed = front.access().allow(&who.caller, Verb::Publish, &channel);
+        allowed.await?;
+        Ok(Self {
+            front,
+            who,
+            channel,
+        })
+    }
+
+    /// Publishes one or more checked events of that channel. Those behind a refused one may be `aborted`.
+    pub(crate) async fn store(
+        &self,
+        publications: Vec<Publication>,
+    ) -> impl Iterator<Item = ResultForm> {
+        let (publisher, time) = (self.front.publisher(), self.front.config().publish_time);
+        let published = publisher.publish_from(self.who.address, publications, time);
+        published.await.into_iter().map(|published| ResultForm {
+            channel: self.channel.as_str().to_owned(),
+            outcome: published
+                .map(placed)
+                .map_err(|error| rejection_of_publish(&error)),
+        })
+    }
 }
 
 /// A publish within all limits, in the name of whoever asks.

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use halley_auth::{Access, AuthConfig, KeySet, Keyring};
 use halley_env::Env;
 use halley_http::HttpConfig;
 use halley_log::quotas::QuotaConfig;
 use serde_json::{Value, json};
 
 use crate::{
-    access::{config, token},
+    access::{SECRET, config, token},
     harness::{Leaping, Node, Socket},
     leaving::nearly_drained,
 };
@@ -113,4 +114,35 @@ async fn a_batch_that_finds_no_room_goes_again_in_smaller_ones() {
     let offsets: Vec<_> = (1..=500).map(|offset| offset.to_string()).collect();
     assert_eq!(answers(&mut socket, 500).await, offsets.join(" "));
     assert!(traffic.borrow().commands < 20, "{traffic:?}");
+}
+
+#[tokio::test]
+async fn the_first_of_a_batch_that_goes_again_alone_is_not_judged_again() {
+    let clock = Arc::new(Leaping::new());
+    let env = Env {
+        clock: clock.clone(),
+        ..Env::system()
+    };
+    let keys = Keyring::default();
+    let _slot = keys.add(KeySet::parse(SECRET).expect("a secret"));
+    let auth = AuthConfig {
+        keys,
+        ..AuthConfig::default()
+    };
+    let config = HttpConfig {
+        access: Access::new(auth, env),
+        ..HttpConfig::default()
+    };
+    let (node, traffic) = Node::held_back(Env::system(), (config, QuotaConfig::default()));
+    let showing = |seconds| json!({"token": token("anna", seconds, &["publish /a"])});
+    let mut messages = vec![showing(600)];
+    messages.extend(["/a"; 3].map(publish));
+    messages.push(showing(6_000));
+    let mut socket = piled_up(&node, &messages).await;
+    traffic.send_modify(|traffic| (traffic.commands_max, traffic.refused) = (Some(1), Some(2)));
+    assert_eq!(answers(&mut socket, 1).await, "1");
+    drop(traffic.subscribe().wait_for(|it| it.commands == 2).await);
+    clock.leap_in_calendar(1_200);
+    traffic.send_modify(|traffic| traffic.commands_max = None);
+    assert_eq!(answers(&mut socket, 2).await, "2 3");
 }

@@ -198,12 +198,13 @@ fn too_late(front: &Front) -> Reject {
 /// The outcomes of the first of `batch`, and of those behind it that are stored or may be. The others get another turn.
 async fn store(front: Arc<Front>, who: Who, mut batch: Vec<Publication>) -> Vec<Outcome> {
     let code = |it: &ResultForm| it.outcome.as_ref().err().map(|why| why.code);
+    let allowed = match publish::Allowed::to(&front, &who, &batch[0].channel).await {
+        Ok(allowed) => allowed,
+        Err(reject) => return vec![Err(reject)],
+    };
     loop {
         let alone = (batch.len() > 1).then(|| batch[0].clone());
-        let mut results = match publish::store_in_channel(&front, &who, batch).await {
-            Ok(results) => results,
-            Err(reject) => return vec![Err(reject)],
-        };
+        let mut results = allowed.store(batch).await;
         let first = results.next().expect("each publication has a result");
         if let (Some(alone), Some(Code::Overloaded)) = (alone, code(&first)) {
             // There may be room for one.
