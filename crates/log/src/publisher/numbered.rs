@@ -32,8 +32,8 @@ pub struct Admission {
     client: ClientAddress,
     stream: Stream,
     paid: Paid,
-    /// Until its client's quota has room for it.
-    wait: Duration,
+    /// When its client's quota has room for it, on the monotonic clock, if it had none.
+    due: Option<Duration>,
     /// It may begin a channel, and those of its client are counted.
     may_begin_channel: bool,
     /// It does, and has paid for that.
@@ -54,7 +54,7 @@ impl Admission {
     /// Whether it goes at once. One that does not holds up all that are published together with it.
     #[must_use]
     pub fn is_immediate(&self) -> bool {
-        self.wait.is_zero() && !self.may_begin_channel && !self.begins_channel
+        self.due.is_none() && !self.may_begin_channel && !self.begins_channel
     }
 
     /// Whether [`Publisher::look_up_channels`] has to ask the log about its channel.
@@ -114,12 +114,16 @@ impl Publisher {
             client,
             stream,
             paid,
-            wait,
+            due: self.due_in(wait),
             may_begin_channel: quotas.counts_channels(client)
                 && !quotas.is_known(publication.channel.hash64()),
             begins_channel: false,
             sending: None,
         }
+    }
+
+    fn due_in(&self, wait: Duration) -> Option<Duration> {
+        (!wait.is_zero()).then(|| self.env.clock.monotonic().saturating_add(wait))
     }
 
     /// Publishes numbered events in their order, as one packet; a result for each, as by [`Publisher::publish_numbered`].
@@ -155,9 +159,13 @@ impl Publisher {
             if admission.needs_lookup() {
                 Box::pin(self.look_up_channel(admission, publication)).await;
             }
-            if !admission.wait.is_zero() {
-                self.env.clock.sleep(admission.wait).await;
-                (admission.wait, has_waited) = (Duration::ZERO, true);
+            if let Some(due) = admission.due {
+                // One that is overdue does not wait for the timer's next step: a later one may need no timer at all.
+                let left = due.saturating_sub(self.env.clock.monotonic());
+                if !left.is_zero() {
+                    self.env.clock.sleep(left).await;
+                }
+                (admission.due, has_waited) = (None, true);
             }
             if mem::take(&mut admission.begins_channel) {
                 self.quotas.note_known(publication.channel.hash64());
@@ -179,8 +187,8 @@ impl Publisher {
         if let Some(cluster) = self.log.cluster() {
             let (client, one) = (admission.client, std::slice::from_ref(publication));
             for channel in self.new_channels(client, one, cluster).await {
-                let wait = self.quotas.wait_to_begin_channel(client, channel);
-                (admission.wait, admission.begins_channel) = (admission.wait.max(wait), true);
+                let due = self.due_in(self.quotas.wait_to_begin_channel(client, channel));
+                (admission.due, admission.begins_channel) = (admission.due.max(due), true);
             }
         }
         admission.may_begin_channel = false;

@@ -472,7 +472,8 @@ impl Queue {
     fn send(&mut self, mut packet: Packet) {
         let broker = Arc::clone(&self.broker);
         let needs_lookup = packet.admissions.iter().any(Admission::needs_lookup);
-        let turn = self.lookups.turn(packet.orders[0].1.shard, needs_lookup);
+        let (place, first) = &packet.orders[0];
+        let turn = self.lookups.turn(first.shard, *place, needs_lookup);
         let sending = async move {
             let publications = packet.orders.iter().map(|(_, order)| &order.publication);
             let mut admitted: Vec<_> = packet.admissions.drain(..).zip(publications).collect();

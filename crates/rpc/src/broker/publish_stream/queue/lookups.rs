@@ -6,9 +6,9 @@ use std::{collections::BTreeMap, convert::Infallible};
 use halley_shard::ShardId;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
-/// By shard: closes when the last packet that waits for a lookup, its own or an earlier one, goes on.
+/// By shard: the place of the last packet that waits for a lookup, its own or an earlier one, and what closes when it goes on.
 #[derive(Default)]
-pub(super) struct Lookups(BTreeMap<ShardId, oneshot::Receiver<Infallible>>);
+pub(super) struct Lookups(BTreeMap<ShardId, (u64, oneshot::Receiver<Infallible>)>);
 
 /// One packet's place among these. Dropping it lets the next one go on.
 pub(super) struct Turn {
@@ -17,13 +17,20 @@ pub(super) struct Turn {
 }
 
 impl Lookups {
-    /// That of the next packet for `shard`; none where it has no lookup to wait for.
-    pub(super) fn turn(&mut self, shard: ShardId, needs_lookup: bool) -> Option<Turn> {
-        let mut before = self.0.remove(&shard);
+    /// That of the packet for `shard` that begins at `place`; none where it has no lookup to wait for, or goes again and so is
+    /// older than those that wait.
+    pub(super) fn turn(&mut self, shard: ShardId, place: u64, needs_lookup: bool) -> Option<Turn> {
+        if let Some((last, closes)) = self.0.get_mut(&shard)
+            && place < *last
+            && closes.try_recv() == Err(TryRecvError::Empty)
+        {
+            return None;
+        }
+        let mut before = self.0.remove(&shard).map(|(_, closes)| closes);
         before.take_if(|before| before.try_recv() == Err(TryRecvError::Closed));
         (needs_lookup || before.is_some()).then(|| {
             let (next, closes) = oneshot::channel();
-            self.0.insert(shard, closes);
+            self.0.insert(shard, (place, closes));
             Turn {
                 before,
                 _next: next,

@@ -2,6 +2,7 @@
 
 use std::{net::IpAddr, sync::atomic::Ordering::Relaxed};
 
+use futures_util::FutureExt as _;
 use halley_env::{Clock, Env, SystemClock};
 use halley_hub::{Hub, HubConfig};
 use halley_log::{
@@ -397,4 +398,34 @@ async fn none_overtakes_one_whose_channel_is_looked_up() {
             .all(Result::is_ok)
     );
     assert_eq!(sent() - before, channels.len(), "some were sent again");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_time_of_a_lookup_counts_towards_the_wait_for_a_quota() {
+    let node = Node::new(0, &[]).await;
+    let (publication, mut taken) = (publication(0), node.use_quota(5));
+    let earlier = taken.pop().expect("there are many");
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    let later = node.use_quota(6).swap_remove(0);
+    let goes = async |admission| {
+        let admitted = &mut [(admission, &publication)];
+        assert!(node.broker.publisher.wait_for_turns(admitted).await);
+        tokio::time::Instant::now()
+    };
+    let (earlier, later) = tokio::join!(goes(earlier), goes(later));
+    assert!(earlier < later, "overtaken by {:?}", earlier - later);
+}
+
+#[test]
+fn one_that_goes_again_waits_for_no_lookup_behind_it() {
+    let (mut lookups, shard) = (Lookups::default(), ShardId::new(0));
+    let under_way = lookups.turn(shard, 50, true);
+    assert!(lookups.turn(shard, 1, false).is_none());
+    let behind = lookups.turn(shard, 51, false).expect("it has to wait");
+    let mut behind = Box::pin(behind.come());
+    assert!(behind.as_mut().now_or_never().is_none());
+    drop(under_way);
+    assert!(behind.now_or_never().is_some());
+    // Once none waits, any place begins a new line.
+    assert!(lookups.turn(shard, 2, true).is_some());
 }
