@@ -57,8 +57,8 @@ pub struct Cohort<T> {
     answered: usize,
     /// Somebody may have to be answered.
     has_work: bool,
-    /// Shared cuts that the next batch has waited for.
-    cuts_awaited: u8,
+    /// The next batch has waited for a shared cut.
+    has_awaited_cut: bool,
     /// With whom the next batch begins.
     next: usize,
     /// When somebody's time is over, at the earliest.

@@ -48,7 +48,7 @@ pub(crate) const CUT_TIME: Duration = Duration::from_secs(10 * 60);
 pub(crate) const CUT_EVERY: Duration = Duration::from_millis(50);
 /// From so many shards on a shard can pass the reach of a cut within [`CUT_EVERY`], and answers share their cuts.
 pub(crate) const CUTS_SHARED_FROM: usize = 3;
-/// Shared cuts that one answer waits for, before it asks for its own.
+/// Shared cuts that an answer outside a cohort waits for, before it asks for its own.
 pub(crate) const CUTS_AWAITED_MAX: u8 = 3;
 /// Cuts that a node knows: sessions that are far apart need one each.
 pub(crate) const CUTS_KNOWN: usize = 256;

@@ -12,7 +12,7 @@ use super::{Apart, Cohort, Duty, State};
 use crate::{
     Asked,
     confirming::raise,
-    limits::{CUTS_AWAITED_MAX, CUTS_SHARED_FROM, GONE_AFTER, NOTED_EVERY_MS, READ_TIME},
+    limits::{CUTS_SHARED_FROM, GONE_AFTER, NOTED_EVERY_MS, READ_TIME},
     numbers::Shown,
     reading::{Place, place_of},
 };
@@ -161,19 +161,18 @@ impl<T> Cohort<T> {
         Ok(place)
     }
 
-    /// Waits for the next shared cut if none serves for `place`; whether the batch has to go on to that cut.
+    /// Waits for the next shared cut if none serves for `place`; whether the batch has to go on to that cut. A batch waits for one
+    /// only: channels that outrun a cut while it is made outrun the next one too.
     async fn await_shared_cut(&mut self, place: &Place) -> Result<bool, Apart> {
         let (hub, numbers) = (self.sessions.hub(), self.sessions.numbers());
-        if self.cuts_awaited == CUTS_AWAITED_MAX
+        if std::mem::take(&mut self.has_awaited_cut)
             || !numbers.needs_shared_cut(&place.each, &self.least, self.cut)
         {
-            self.cuts_awaited = 0;
             return Ok(false);
         }
         let sharing = numbers.shared_cut(hub, &place.each, &self.least, self.cut);
-        let is_ahead = sharing.await.map_err(|_| Apart)?.is_some();
-        self.cuts_awaited = if is_ahead { self.cuts_awaited + 1 } else { 0 };
-        Ok(is_ahead)
+        self.has_awaited_cut = sharing.await.map_err(|_| Apart)?.is_some();
+        Ok(self.has_awaited_cut)
     }
 
     /// The number of `place`, and what is read of it when it comes back.

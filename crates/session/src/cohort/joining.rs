@@ -143,7 +143,7 @@ impl<T> Cohort<T> {
             noting: None,
             left: Vec::new(),
             answered: 0,
-            cuts_awaited: 0,
+            has_awaited_cut: false,
             has_work: false,
             next: 0,
             looks: Duration::MAX,

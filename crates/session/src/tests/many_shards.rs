@@ -1,8 +1,12 @@
 //! Clients that confirm, where shards move on further between two cuts than a cut reaches.
 
+use halley_shard::Retention;
 use tokio::time::{Instant, sleep};
 
-use super::*;
+use super::{
+    lagging::{Gate, node_behind},
+    *,
+};
 
 const CLIENTS: u64 = 40;
 const EVENTS: u64 = 3_000;
@@ -63,4 +67,130 @@ async fn cohorts_share_their_cuts() {
     let longest = longest_delay(&nodes, 10, "a").await;
     assert!(longest < Duration::from_millis(300), "{longest:?}");
     assert!(nodes.counted().stayed > 0);
+}
+
+/// Sixteen shards; a command of the first node, such as a cut, `takes` so long.
+fn slow_nodes(takes: Duration, settings: Settings) -> Nodes {
+    let (mut nodes, gate) = (nodes_with(16, settings), Arc::<Gate>::default());
+    gate.delay_commands(takes, Ok(()));
+    nodes.each[0] = node_behind(&nodes, &gate);
+    nodes
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_cohorts_share_their_cuts_also_where_their_channels_outrun_one() {
+    for takes in [2, 20].map(Duration::from_millis) {
+        let nodes = slow_nodes(takes, Settings::default()).in_cohorts();
+        let longest = longest_delay(&nodes, 20, "*").await;
+        assert!(
+            longest < Duration::from_millis(230),
+            "{takes:?}: {longest:?}"
+        );
+        assert!(nodes.counted().stayed > 0);
+    }
+}
+
+/// What a client of `/a` is told, answer by answer, whose first answer has `/a=0` and waits for a shared cut. What happens
+/// `meanwhile` lies before that cut. An answer has room for so many `items`.
+async fn told_around_a_cut(
+    settings: Settings,
+    items: usize,
+    meanwhile: impl AsyncFnOnce(&Nodes, &Name),
+) -> Vec<Vec<String>> {
+    let nodes = slow_nodes(Duration::from_secs(1), settings);
+    let (other, name) = (nodes.open(true).await, nodes.open(true).await);
+    nodes.subscribe(1, &other, &["/other"]).await;
+    for data in 0..10 {
+        nodes.publish("/other", data).await;
+    }
+    let asking = async {
+        // The other's cut is being made by then, and does not reach so far.
+        settle().await;
+        for data in 100..110 {
+            nodes.publish("/a", data).await;
+        }
+        nodes.subscribe(1, &name, &["/a"]).await;
+        nodes.publish("/a", 0).await;
+        settle().await;
+        let (mut shown, mut told) = (0, Vec::new());
+        loop {
+            let mut asked = asked(&name, 1, shown, Duration::from_secs(1));
+            asked.budget.items = items;
+            // The other node has nothing but the number to go by.
+            let answered = nodes.connect(usize::from(shown != 0), asked).await;
+            let answered = answered.expect("an answer");
+            shown = answered.number.expect("a number");
+            match words(&answered) {
+                none if none.is_empty() => return told,
+                some => told.push(some),
+            }
+        }
+    };
+    let happening = async {
+        sleep(Duration::from_millis(500)).await;
+        meanwhile(&nodes, &name).await;
+    };
+    let with_own_cut = nodes.connect(0, asked(&other, 1, 0, LONG));
+    tokio::join!(with_own_cut, asking, happening).1
+}
+
+async fn five_events(nodes: &Nodes, _: &Name) {
+    for data in 1..=5 {
+        nodes.publish("/a", data).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_answer_is_extended_up_to_its_cut() {
+    let told = told_around_a_cut(Settings::default(), ALL.items, five_events).await;
+    assert_eq!(told, [["/a=0", "/a=1", "/a=2", "/a=3", "/a=4", "/a=5"]]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_does_not_fit_before_the_cut_comes_with_later_answers() {
+    let told = told_around_a_cut(Settings::default(), 3, five_events).await;
+    let expected: [&[&str]; 3] = [&["/a=0"], &["/a=1", "/a=2", "/a=3"], &["/a=4", "/a=5"]];
+    assert_eq!(told, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_is_subscribed_to_before_the_cut_is_not_passed_over() {
+    let subscribing = async |nodes: &Nodes, name: &Name| {
+        nodes.subscribe(1, name, &["/b"]).await;
+        for data in 1..=5 {
+            nodes.publish("/b", data).await;
+        }
+        five_events(nodes, name).await;
+    };
+    let told = told_around_a_cut(Settings::default(), ALL.items, subscribing).await;
+    let of = |channel| (told.iter().flatten()).filter(move |word| word.starts_with(channel));
+    assert!(
+        of("/a").eq(["/a=0", "/a=1", "/a=2", "/a=3", "/a=4", "/a=5"]),
+        "{told:?}"
+    );
+    assert!(
+        of("/b").eq(["/b=1", "/b=2", "/b=3", "/b=4", "/b=5"]),
+        "{told:?}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_is_gone_before_the_cut_is_told() {
+    let retention = Retention {
+        events_max: 2,
+        ..Retention::default()
+    };
+    let settings = Settings {
+        retention,
+        ..Settings::default()
+    };
+    let deleting = async |nodes: &Nodes, name: &Name| {
+        five_events(nodes, name).await;
+        let deleted = nodes
+            .publisher
+            .delete(ChannelName::parse("/a").expect("a name"), LONG);
+        assert!(deleted.await.expect("an answer").existed);
+    };
+    let told = told_around_a_cut(settings, ALL.items, deleting).await;
+    assert_eq!(told.concat(), ["/a=0", "/a!"]);
 }
