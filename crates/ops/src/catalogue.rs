@@ -123,7 +123,7 @@ pub(crate) const TABLE: &[(&str, &[Metric])] = &[
     }),
     ("Events", metrics! {
         "halley_publish_total" Counter "result"
-            "Publishes through this node, one for each event, by result; refused ones count too, also those of a stream that the node then sends again. `abandoned`: the caller left or the node stopped before there was a result; it may be stored"
+            "Publishes through this node, one for each event, by result; refused ones count too, also those of a stream or a WebSocket that the node then sends again. `abandoned`: the caller left or the node stopped before there was a result; it may be stored"
         "halley_publish_duration_seconds" Histogram ""
             "Time from a publish to its acknowledgement"
         "halley_publish_to_deliver_seconds" Histogram ""
