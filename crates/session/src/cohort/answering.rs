@@ -67,6 +67,7 @@ impl<T> Cohort<T> {
             self.place_requests().await?;
             let (next, members) = (self.next, self.due());
             if members.is_empty() {
+                self.has_awaited_cut = false;
                 return Ok(None);
             }
             let place = self.place_for_all().await?;
