@@ -18,7 +18,7 @@ pub(super) struct Turn {
 
 impl Lookups {
     /// That of the packet for `shard` that begins at `place`; none where it has no lookup to wait for, or goes again and so is
-    /// older than those that wait.
+    /// older than those that wait. If the quotas have forgotten such a one's channel meanwhile, it may be overtaken.
     pub(super) fn turn(&mut self, shard: ShardId, place: u64, needs_lookup: bool) -> Option<Turn> {
         if let Some((last, closes)) = self.0.get_mut(&shard)
             && place < *last
