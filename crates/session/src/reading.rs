@@ -272,12 +272,22 @@ pub(crate) fn place_of(cluster: Cluster, cursor: &Cursor) -> Place {
     }
 }
 
-pub(crate) fn bytes_of(given: &[Delivery]) -> usize {
+fn bytes_of(given: &[Delivery]) -> usize {
     let bytes = given.iter().map(|delivery| match delivery {
         Delivery::Event { event, .. } => event.event().retained_bytes(),
         Delivery::Gap { .. } => 0,
     });
     bytes.sum()
+}
+
+/// What is left of `budget` after what is `given`, if anything.
+pub(crate) fn room_after(given: &[Delivery], budget: Budget) -> Option<Budget> {
+    let left = Budget {
+        items: budget.items.saturating_sub(given.len()),
+        bytes: budget.bytes.saturating_sub(bytes_of(given)),
+        ..budget
+    };
+    (left.items > 0 && left.bytes > 0).then_some(left)
 }
 
 /// Reads what somebody wants.
@@ -448,17 +458,30 @@ impl Reading {
         }
     }
 
-    /// The events up to `end`, for an answer that has so much room `left`; nothing where they do not fit, where this node is
-    /// not that far, or where there is any gap to tell.
-    pub(crate) fn up_to(mut self, end: &Place, left: Budget) -> Option<Vec<Delivery>> {
-        let taken = self.subscription.take_more(left).ok()?;
+    /// Takes what there is now, for an answer that has so much `room` for this reading; whether all of it fits.
+    pub(crate) fn take_within(&mut self, room: Budget) -> Result<bool, EndReason> {
+        let Some(left) = room_after(&self.given, room) else {
+            return Ok(false);
+        };
+        self.given.extend(self.subscription.take_more(left)?);
+        Ok(self.subscription.is_idle() || self.subscription.is_behind())
+    }
+
+    /// The events up to `end`, for the same answer; nothing where they do not fit, where this node is not that far, or where
+    /// there is any gap to tell.
+    pub(crate) fn up_to(mut self, end: &Place, room: Budget) -> Option<Vec<Delivery>> {
+        // What does not fit may lie behind `end`.
+        self.take_within(room).ok()?;
         let reached = place_of(self.cluster, &self.subscription.cursor());
-        let is_short = |(at, end): (&Option<Revision>, &Option<Revision>)| at.is_some() && at < end;
+        // Planted: see docs/internals/planted-bugs.md.
+        let is_short = |(at, end): (&Option<Revision>, &Option<Revision>)| {
+            at.is_some() && at < end && !cfg!(halley_bug = "extended_short_of_cut")
+        };
         if reached.owes_gaps || reached.each.iter().zip(&end.each).any(is_short) {
             return None;
         }
         let mut events = Vec::new();
-        for delivery in taken {
+        for delivery in self.given {
             let Delivery::Event { event, .. } = &delivery else {
                 return None;
             };
@@ -467,7 +490,10 @@ impl Reading {
                 .shards
                 .shard_of(event.event().channel().hash64());
             let end = (*end.each.get(usize::from(shard.get()))?)?;
-            if event.event().revision() <= end && self.wants.is_new(&delivery, self.cluster) {
+            // Planted: see docs/internals/planted-bugs.md.
+            let is_before =
+                event.event().revision() <= end || cfg!(halley_bug = "extended_beyond_cut");
+            if is_before && self.wants.is_new(&delivery, self.cluster) {
                 events.push(delivery);
             }
         }

@@ -5,13 +5,13 @@
 
 use halley_hub::{Delivery, Told};
 use halley_log::LogError;
-use halley_shard::{Budget, Places, Session};
+use halley_shard::{Places, Session};
 
 use super::{Answered, Begin, Connecting};
 use crate::{
     Refused,
     limits::CUTS_AWAITED_MAX,
-    reading::{Place, Reading, Wants, bytes_of},
+    reading::{Place, Reading, Wants, room_after},
     sessions::Record,
 };
 
@@ -58,11 +58,9 @@ impl Connecting {
         place: &Place,
         cut: impl Future<Output = Result<Option<Places>, LogError>>,
     ) -> Result<Option<(Vec<Delivery>, Place)>, Refused> {
-        let (hub, budget) = (self.sessions.hub(), self.asked.budget);
-        let left = Budget {
-            items: budget.items.saturating_sub(given.len()),
-            bytes: budget.bytes.saturating_sub(bytes_of(given)),
-            ..budget
+        let hub = self.sessions.hub();
+        let Some(room) = room_after(given, self.asked.budget) else {
+            return Ok(None);
         };
         let begin = Begin {
             from: Some(place.as_batch().to),
@@ -71,7 +69,7 @@ impl Connecting {
         let none = Session::new(self.asked.name.id);
         let session = record.session.as_deref().unwrap_or(&none);
         let (wants, new) = Wants::of(session, &begin, self.kept.shard);
-        if place.owes_gaps || !new.is_empty() || left.items == 0 || left.bytes == 0 {
+        if place.owes_gaps || !new.is_empty() {
             return Ok(None);
         }
         let mut reading = None;
@@ -82,6 +80,12 @@ impl Connecting {
                 Err(_) => return Ok(None),
             }
         }
+        // All that this node has now lies before the cut: an answer without room for that has no use for it.
+        if let Some(reading) = &mut reading
+            && !reading.take_within(room).unwrap_or(false)
+        {
+            return Ok(None);
+        }
         let Some(cut) = cut.await? else {
             return Ok(None);
         };
@@ -89,7 +93,7 @@ impl Connecting {
         for (at, cut) in end.each.iter_mut().zip(cut) {
             *at = at.map(|at| at.max(cut));
         }
-        let more = reading.map_or(Some(Vec::new()), |reading| reading.up_to(&end, left));
+        let more = reading.map_or(Some(Vec::new()), |reading| reading.up_to(&end, room));
         Ok(more.map(|more| (more, end)))
     }
 }

@@ -1,6 +1,6 @@
 //! Clients that confirm, where shards move on further between two cuts than a cut reaches.
 
-use halley_shard::Retention;
+use halley_shard::{Retention, limits::EVENT_OVERHEAD_BYTES};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -90,13 +90,13 @@ async fn many_cohorts_share_their_cuts_also_where_their_channels_outrun_one() {
     }
 }
 
-/// What a client of `/a` is told, answer by answer, whose first answer has `/a=0` and waits for a shared cut. What happens
-/// `meanwhile` lies before that cut. An answer has room for so many `items`.
-async fn told_around_a_cut(
+/// What `asking` gives, for a client of `/a` that has just subscribed while another one's cut is being made, which takes a second
+/// and does not reach so far. What happens `meanwhile` lies before the next cut.
+async fn behind_a_cut<T>(
     settings: Settings,
-    items: usize,
+    asking: impl AsyncFnOnce(&Nodes, &Name) -> T,
     meanwhile: impl AsyncFnOnce(&Nodes, &Name),
-) -> Vec<Vec<String>> {
+) -> T {
     let nodes = slow_nodes(Duration::from_secs(1), settings);
     let (other, name) = (nodes.open(true).await, nodes.open(true).await);
     nodes.subscribe(1, &other, &["/other"]).await;
@@ -104,17 +104,34 @@ async fn told_around_a_cut(
         nodes.publish("/other", data).await;
     }
     let asking = async {
-        // The other's cut is being made by then, and does not reach so far.
         settle().await;
         for data in 100..110 {
             nodes.publish("/a", data).await;
         }
         nodes.subscribe(1, &name, &["/a"]).await;
+        asking(&nodes, &name).await
+    };
+    let happening = async {
+        sleep(Duration::from_millis(500)).await;
+        meanwhile(&nodes, &name).await;
+    };
+    let with_own_cut = nodes.connect(0, asked(&other, 1, 0, LONG));
+    tokio::join!(with_own_cut, asking, happening).1
+}
+
+/// What such a client is told, answer by answer, whose first answer has `/a=0` and waits for a shared cut. An answer has room for
+/// so many `items`.
+async fn told_around_a_cut(
+    settings: Settings,
+    items: usize,
+    meanwhile: impl AsyncFnOnce(&Nodes, &Name),
+) -> Vec<Vec<String>> {
+    let asking = async |nodes: &Nodes, name: &Name| {
         nodes.publish("/a", 0).await;
         settle().await;
         let (mut shown, mut told) = (0, Vec::new());
         loop {
-            let mut asked = asked(&name, 1, shown, Duration::from_secs(1));
+            let mut asked = asked(name, 1, shown, Duration::from_secs(1));
             asked.budget.items = items;
             // The other node has nothing but the number to go by.
             let answered = nodes.connect(usize::from(shown != 0), asked).await;
@@ -126,12 +143,21 @@ async fn told_around_a_cut(
             }
         }
     };
-    let happening = async {
-        sleep(Duration::from_millis(500)).await;
-        meanwhile(&nodes, &name).await;
+    behind_a_cut(settings, asking, meanwhile).await
+}
+
+/// How long the first answer takes of such a client that lacks five events, and has a `budget` for two.
+async fn first_answer_takes(budget: Budget) -> Duration {
+    let asking = async |nodes: &Nodes, name: &Name| {
+        five_events(nodes, name).await;
+        settle().await;
+        let (began, mut asked) = (Instant::now(), asked(name, 1, 0, LONG));
+        asked.budget = budget;
+        let answered = nodes.connect(0, asked).await.expect("an answer");
+        assert_eq!(words(&answered), ["/a=1", "/a=2"]);
+        began.elapsed()
     };
-    let with_own_cut = nodes.connect(0, asked(&other, 1, 0, LONG));
-    tokio::join!(with_own_cut, asking, happening).1
+    behind_a_cut(Settings::default(), asking, async |_, _| {}).await
 }
 
 async fn five_events(nodes: &Nodes, _: &Name) {
@@ -151,6 +177,14 @@ async fn what_does_not_fit_before_the_cut_comes_with_later_answers() {
     let told = told_around_a_cut(Settings::default(), 3, five_events).await;
     let expected: [&[&str]; 3] = [&["/a=0"], &["/a=1", "/a=2", "/a=3"], &["/a=4", "/a=5"]];
     assert_eq!(told, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_nearly_full_answer_waits_no_longer_than_a_full_one() {
+    let event_bytes = "application/json1".len() + EVENT_OVERHEAD_BYTES;
+    let bytes = 2 * event_bytes + 1;
+    let full = first_answer_takes(Budget { items: 2, ..ALL }).await;
+    assert_eq!(first_answer_takes(Budget { bytes, ..ALL }).await, full);
 }
 
 #[tokio::test(start_paused = true)]
