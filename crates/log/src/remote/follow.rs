@@ -100,18 +100,20 @@ impl RemoteFollowing {
                 let (upstream, batch) = (open.upstream, bytes.and_then(|bytes| decode(&bytes)));
                 return batch.inspect_err(|end| self.note(upstream, end));
             }
-            let (Some(upstream), Some(cluster)) = (link.up(), link.cluster()) else {
+            if let (Some(upstream), Some(cluster)) = (link.up(), link.cluster()) {
+                // Whoever follows comes back to it: it says meanwhile what else it wants.
+                self.opening
+                    .take_if(|opening| (opening.upstream, opening.cluster) != (upstream, cluster));
+                self.opening
+                    .get_or_insert_with(|| Opening::new(&link, upstream, cluster, self.shard));
+            }
+            // It goes on while no upstream is kept to. Put off, its failure would count against the next connection, and so would
+            // that of each other shard, one after the other.
+            let Some(opening) = &mut self.opening else {
                 changed.await;
                 continue;
             };
-            let opening = self
-                .opening
-                .take()
-                .filter(|opening| (opening.upstream, opening.cluster) == (upstream, cluster));
-            // Whoever follows comes back to it: it says meanwhile what else it wants.
-            let opening = self.opening.insert(
-                opening.unwrap_or_else(|| Opening::new(&link, upstream, cluster, self.shard)),
-            );
+            let (upstream, cluster) = (opening.upstream, opening.cluster);
             let result = tokio::select! {
                 biased;
                 () = changed => continue,

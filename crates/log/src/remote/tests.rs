@@ -154,6 +154,8 @@ struct Lagging {
     /// The next barrier finds the leader at 0, and its answer is slow.
     is_slow: AtomicBool,
     is_leaving: AtomicBool,
+    /// A follow stream that is asked for now is refused 10 ms later.
+    refuses_streams: AtomicBool,
 }
 
 impl Lagging {
@@ -163,6 +165,7 @@ impl Lagging {
             barriers: AtomicUsize::new(0),
             is_slow: AtomicBool::new(false),
             is_leaving: AtomicBool::new(false),
+            refuses_streams: AtomicBool::new(false),
         })
     }
 }
@@ -218,7 +221,13 @@ impl Upstream for Arc<Lagging> {
         cluster: Cluster,
         shard: ShardId,
     ) -> BoxFuture<'_, Result<Box<dyn UpstreamFollow>, FollowEnd>> {
-        Upstream::follow(&self.link, cluster, shard)
+        if !self.refuses_streams.load(Ordering::Relaxed) {
+            return Upstream::follow(&self.link, cluster, shard);
+        }
+        Box::pin(async {
+            tokio::time::sleep(ms(10)).await;
+            Err(FollowEnd::Lost("refused".into()))
+        })
     }
 }
 

@@ -125,3 +125,23 @@ async fn short_deadlines_make_an_edge_leave_only_an_upstream_that_is_silent() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn streams_that_were_refused_together_cost_one_search_for_an_upstream() {
+    let upstream = Lagging::new();
+    let log = RemoteLog::new(vec![Arc::new(Arc::clone(&upstream))], Env::system());
+    log.formed().await;
+    upstream.refuses_streams.store(true, Ordering::Relaxed);
+    let began = tokio::time::Instant::now();
+    // As many as a cluster may have shards.
+    let followers = (0..16).map(|_| async {
+        let mut refusals = 0;
+        while log.follow(SHARD).next().await.is_err() {
+            upstream.refuses_streams.store(false, Ordering::Relaxed);
+            refusals += 1;
+        }
+        refusals
+    });
+    assert_eq!(join_all(followers).await, [1; 16]);
+    assert!(began.elapsed() < ms(200), "{:?}", began.elapsed());
+}
