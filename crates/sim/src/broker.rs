@@ -132,7 +132,7 @@ async fn story(broker: &Rc<Broker>, actors: &LocalSet) -> Result<(), String> {
     for index in 0..plan.subscribers {
         reading.push(actors.spawn_local(subscribers::run(Rc::clone(broker), index)));
     }
-    for number in 0..sessions::CLIENTS {
+    for number in 0..plan.sessions {
         reading.push(actors.spawn_local(sessions::run(Rc::clone(broker), number)));
     }
     let mut watching = vec![actors.spawn_local(witness::barriers(Rc::clone(broker)))];

@@ -12,6 +12,8 @@ const AMPLE_BYTES: u64 = 64 << 20;
 /// The last kinds of [`FAULTS`], `install` and `lag`, need a short log: what seeds each one's own generator, and how many of a
 /// hundred runs have it.
 const SNAPSHOT_FAULTS: [(u64, u64); 2] = [(0x696e_7374, 25), (0x6c61_6767, 15)];
+/// Seeds that are multiples of this have many shards. Such a run takes several times as long as another.
+const MANY_SHARDS_EVERY: u64 = 25;
 
 /// Everything that is decided before a run begins.
 #[derive(Clone, Debug)]
@@ -46,6 +48,8 @@ pub(crate) struct Plan {
     pub pause_ms: u64,
     /// Subscribers that hop.
     pub subscribers: u64,
+    /// Clients with a session.
+    pub sessions: u64,
     /// Longest pause between two readings of history or figures, milliseconds.
     pub read_pause_ms: u64,
     /// Longest one-way delay of the links between replicas and edges, milliseconds.
@@ -91,6 +95,13 @@ impl Plan {
         if rng.chance(3) {
             plan.outage = Some(Duration::from_secs(rng.between(21 * 60, 24 * 60)));
         }
+        if seed.is_multiple_of(MANY_SHARDS_EVERY) {
+            // A cut reaches 3 to 15 revisions then, and several clients of a node need a new one at the same time.
+            let rng = SeededRng::new(seed ^ 0x6d61_6e79);
+            let shards = u16::try_from(rng.between(8, 16)).expect("at most 16");
+            plan.shards = ShardCount::new(shards).expect("8 to 16 shards");
+            plan.sessions = 20;
+        }
         plan
     }
 
@@ -123,6 +134,7 @@ impl Plan {
             again_percent: rng.now_and_then(70, 2, 20),
             pause_ms: rng.between(1, 120),
             subscribers: rng.between(2, 8),
+            sessions: 5,
             read_pause_ms: rng.between(50, 800),
             delay_ms: rng.between(0, 80),
             peer_delay_ms: rng.between(0, 20),

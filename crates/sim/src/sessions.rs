@@ -22,8 +22,6 @@ use crate::{broker::Broker, node::Role, publishers, readers, regular, seeded::Se
 use heard::Heard;
 use late::Late;
 
-/// So many there are in a run.
-pub(crate) const CLIENTS: u64 = 5;
 /// Of a hundred numbered requests, those that arrive late; and those that do not wait, as beside other messages.
 const LATE: u64 = 20;
 const NOT_WAITING: u64 = 15;
@@ -53,9 +51,9 @@ enum Kind {
 pub(crate) async fn run(broker: Rc<Broker>, number: u64) -> Result<(), String> {
     let rng = SeededRng::new(broker.plan.seed ^ (0x7365_7373 + number));
     let habits = match number {
-        0 | 2 => (Kind::Confirms, number == 2),
         1 | 3 => (Kind::Plain, number == 3),
-        _ => (Kind::Numbered, rng.chance(50)),
+        4 => (Kind::Numbered, rng.chance(50)),
+        _ => (Kind::Confirms, number % 3 == 2),
     };
     let mut client = Client::begin(Rc::clone(&broker), rng, habits).await;
     if client.kind == Kind::Numbered {
