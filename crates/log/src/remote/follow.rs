@@ -32,6 +32,8 @@ pub(super) struct RemoteFollowing {
 struct Opening {
     upstream: usize,
     cluster: Cluster,
+    /// [`Link::finds`] when it began.
+    finds: u64,
     stream: BoxFuture<'static, Result<Box<dyn UpstreamFollow>, FollowEnd>>,
 }
 
@@ -43,7 +45,7 @@ struct Open {
 
 impl Opening {
     fn new(link: &Arc<Link>, upstream: usize, cluster: Cluster, shard: ShardId) -> Self {
-        let link = Arc::clone(link);
+        let (finds, link) = (link.finds(), Arc::clone(link));
         let stream = async move {
             tokio::select! {
                 biased;
@@ -56,6 +58,7 @@ impl Opening {
         Self {
             upstream,
             cluster,
+            finds,
             stream: Box::pin(stream),
         }
     }
@@ -107,20 +110,24 @@ impl RemoteFollowing {
                 self.opening
                     .get_or_insert_with(|| Opening::new(&link, upstream, cluster, self.shard));
             }
-            // It goes on while no upstream is kept to. Put off, its failure would count against the next connection, and so would
-            // that of each other shard, one after the other.
+            // It goes on while no upstream is kept to.
             let Some(opening) = &mut self.opening else {
                 changed.await;
                 continue;
             };
-            let (upstream, cluster) = (opening.upstream, opening.cluster);
+            let (upstream, cluster, finds) = (opening.upstream, opening.cluster, opening.finds);
             let result = tokio::select! {
                 biased;
                 () = changed => continue,
                 result = &mut opening.stream => result,
             };
             self.opening = None;
-            let mut stream = result.inspect_err(|end| self.note(upstream, end))?;
+            let mut stream = result.inspect_err(|end| {
+                // An upstream that was found again since is only asked. Else each shard's old failure would end a new connection.
+                if finds == link.finds() || !link.suspect(upstream) {
+                    self.note(upstream, end);
+                }
+            })?;
             self.queued
                 .drain(..)
                 .for_each(|message| stream.send(message));

@@ -43,6 +43,8 @@ struct State {
     heard: Duration,
     /// The upstream that has answered, and has not failed since.
     up: Option<usize>,
+    /// How often one was found.
+    finds: u64,
     /// Counts the answers of whichever upstream is `up`.
     answers: u64,
     /// A call to that one has failed that proves nothing: the next question of how things stand decides.
@@ -106,6 +108,11 @@ impl Link {
 
     pub(super) fn up(&self) -> Option<usize> {
         self.state().up
+    }
+
+    /// Rises whenever an upstream is found, also the same one again.
+    pub(super) fn finds(&self) -> u64 {
+        self.state().finds
     }
 
     /// Who does not answer, and why, as the end of a sentence.
@@ -219,7 +226,6 @@ impl Link {
     /// Asks until an upstream answers, keeps to it until it fails, and so on.
     pub(super) async fn keep(self: Arc<Self>) {
         let mut backoff = Backoff::new(limits::HELLO_BACKOFF_LAST);
-        let mut found_before = false;
         loop {
             let found = self.ask_all().await;
             self.tell_left(found.is_some());
@@ -231,7 +237,7 @@ impl Link {
                     .await;
                 continue;
             };
-            if std::mem::replace(&mut found_before, true) {
+            if self.finds() > 0 {
                 counter!("halley_edge_upstream_reconnects_total").increment(1);
             }
             info!(
@@ -247,6 +253,7 @@ impl Link {
                 }
                 state.cluster = Some(cluster);
                 (state.up, state.is_suspected) = (Some(index), false);
+                state.finds += 1;
                 state.heard = now;
                 state.preferred = index;
             });

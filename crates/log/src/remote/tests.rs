@@ -154,8 +154,9 @@ struct Lagging {
     /// The next barrier finds the leader at 0, and its answer is slow.
     is_slow: AtomicBool,
     is_leaving: AtomicBool,
-    /// A follow stream that is asked for now is refused 10 ms later.
-    refuses_streams: AtomicBool,
+    hellos: AtomicUsize,
+    /// After how long each of the next follow streams is refused.
+    refusals: Mutex<Vec<Duration>>,
 }
 
 impl Lagging {
@@ -165,7 +166,8 @@ impl Lagging {
             barriers: AtomicUsize::new(0),
             is_slow: AtomicBool::new(false),
             is_leaving: AtomicBool::new(false),
-            refuses_streams: AtomicBool::new(false),
+            hellos: AtomicUsize::new(0),
+            refusals: Mutex::default(),
         })
     }
 }
@@ -176,7 +178,16 @@ impl Upstream for Arc<Lagging> {
     }
 
     fn hello(&self, deadline: Duration) -> BoxFuture<'_, Result<Cluster, UpstreamError>> {
+        self.hellos.fetch_add(1, Ordering::Relaxed);
         Upstream::hello(&self.link, deadline)
+    }
+
+    fn standing(
+        &self,
+        cluster: Cluster,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<UpstreamStanding, UpstreamError>> {
+        Upstream::standing(&self.link, cluster, deadline)
     }
 
     fn submit(
@@ -221,11 +232,11 @@ impl Upstream for Arc<Lagging> {
         cluster: Cluster,
         shard: ShardId,
     ) -> BoxFuture<'_, Result<Box<dyn UpstreamFollow>, FollowEnd>> {
-        if !self.refuses_streams.load(Ordering::Relaxed) {
+        let Some(after) = self.refusals.lock().unwrap().pop() else {
             return Upstream::follow(&self.link, cluster, shard);
-        }
-        Box::pin(async {
-            tokio::time::sleep(ms(10)).await;
+        };
+        Box::pin(async move {
+            tokio::time::sleep(after).await;
             Err(FollowEnd::Lost("refused".into()))
         })
     }

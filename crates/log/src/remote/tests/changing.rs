@@ -127,21 +127,40 @@ async fn short_deadlines_make_an_edge_leave_only_an_upstream_that_is_silent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn streams_that_were_refused_together_cost_one_search_for_an_upstream() {
+async fn streams_that_were_opened_together_and_fail_cost_one_search_for_an_upstream() {
+    // As many as a cluster may have shards.
+    const STREAMS: u32 = 16;
+    for apart in [0, 100].map(ms) {
+        let upstream = Lagging::new();
+        let log = RemoteLog::new(vec![Arc::new(Arc::clone(&upstream))], Env::system());
+        log.formed().await;
+        let refusals = (0..STREAMS).map(|stream| ms(10) + apart * stream);
+        *upstream.refusals.lock().unwrap() = refusals.collect();
+        let began = tokio::time::Instant::now();
+        let followers = (0..STREAMS).map(|_| async {
+            log.follow(SHARD).next().await.expect_err("it is refused");
+            log.follow(SHARD).next().await.expect("where the head is");
+        });
+        join_all(followers).await;
+        let (took, hellos) = (began.elapsed(), upstream.hellos.load(Ordering::Relaxed));
+        assert!(took < apart * STREAMS + ms(200), "{apart:?}: {took:?}");
+        assert_eq!(hellos, 2, "{apart:?}: the first, and one more");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_opening_that_fails_has_an_upstream_left_that_is_gone_again() {
     let upstream = Lagging::new();
     let log = RemoteLog::new(vec![Arc::new(Arc::clone(&upstream))], Env::system());
     log.formed().await;
-    upstream.refuses_streams.store(true, Ordering::Relaxed);
-    let began = tokio::time::Instant::now();
-    // As many as a cluster may have shards.
-    let followers = (0..16).map(|_| async {
-        let mut refusals = 0;
-        while log.follow(SHARD).next().await.is_err() {
-            upstream.refuses_streams.store(false, Ordering::Relaxed);
-            refusals += 1;
-        }
-        refusals
-    });
-    assert_eq!(join_all(followers).await, [1; 16]);
-    assert!(began.elapsed() < ms(200), "{:?}", began.elapsed());
+    *upstream.refusals.lock().unwrap() = vec![ms(10), ms(500)];
+    let follower = async || log.follow(SHARD).next().await.expect_err("it is refused");
+    let going = async {
+        sleep(ms(400)).await;
+        assert!(log.is_connected());
+        upstream.link.replace(None);
+    };
+    tokio::join!(follower(), follower(), going);
+    sleep(ms(10)).await;
+    assert!(!log.is_connected());
 }
