@@ -458,13 +458,15 @@ impl Reading {
         }
     }
 
-    /// Takes what there is now, for an answer that has so much `room` for this reading; whether all of it fits.
+    /// Takes what there is now, for an answer that has so much `room` for this reading; whether that was all, and had no gap.
     pub(crate) fn take_within(&mut self, room: Budget) -> Result<bool, EndReason> {
         let Some(left) = room_after(&self.given, room) else {
             return Ok(false);
         };
         self.given.extend(self.subscription.take_more(left)?);
-        Ok(self.subscription.is_idle() || self.subscription.is_behind())
+        let is_all = self.subscription.is_idle() || self.subscription.is_behind();
+        let is_gap = |delivery: &Delivery| matches!(delivery, Delivery::Gap { .. });
+        Ok(is_all && !self.given.iter().any(is_gap))
     }
 
     /// The events up to `end`, for the same answer; nothing where they do not fit, where this node is not that far, or where

@@ -80,7 +80,7 @@ impl Connecting {
                 Err(_) => return Ok(None),
             }
         }
-        // All that this node has now lies before the cut: an answer without room for that has no use for it.
+        // All that this node has now lies before the cut: an answer that cannot take that has no use for it.
         if let Some(reading) = &mut reading
             && !reading.take_within(room).unwrap_or(false)
         {
