@@ -164,3 +164,67 @@ async fn an_old_opening_that_fails_has_an_upstream_left_that_is_gone_again() {
     sleep(ms(10)).await;
     assert!(!log.is_connected());
 }
+
+/// Notes what is logged on this thread: its level and its message.
+#[derive(Clone, Debug, Default)]
+struct Lines(Arc<Mutex<Vec<String>>>);
+
+impl tracing::Subscriber for Lines {
+    fn enabled(&self, _: &tracing::Metadata<'_>) -> bool {
+        true
+    }
+
+    fn new_span(&self, _: &tracing::span::Attributes<'_>) -> tracing::span::Id {
+        tracing::span::Id::from_u64(1)
+    }
+
+    fn record(&self, _: &tracing::span::Id, _: &tracing::span::Record<'_>) {}
+
+    fn record_follows_from(&self, _: &tracing::span::Id, _: &tracing::span::Id) {}
+
+    fn event(&self, event: &tracing::Event<'_>) {
+        let mut line = event.metadata().level().to_string();
+        event.record(&mut |field: &tracing::field::Field, value: &dyn Debug| {
+            if field.name() == "message" {
+                line.push_str(&format!(" {value:?}"));
+            }
+        });
+        self.0.lock().unwrap().push(line);
+    }
+
+    fn enter(&self, _: &tracing::span::Id) {}
+
+    fn exit(&self, _: &tracing::span::Id) {}
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_that_leaves_in_order_is_no_warning_where_there_is_another() {
+    let lines = Lines::default();
+    // With only one subscriber, tracing turns a line off for all threads if another test's thread logs it first.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::default());
+    let _noting = tracing::subscriber::set_default(lines.clone());
+    let all = [Lagging::new(), Lagging::new()];
+    let upstreams = all.iter().map(|one| Arc::new(Arc::clone(one)) as _);
+    let log = RemoteLog::new(upstreams.collect(), Env::system());
+    log.formed().await;
+    // Goes away, and says what was logged about it.
+    let leave = async |index: usize, in_order: bool| {
+        let mut following = log.follow(SHARD);
+        following.next().await.expect("where the head is");
+        lines.0.lock().unwrap().clear();
+        all[index].is_leaving.store(in_order, Ordering::Relaxed);
+        all[index].link.replace(None);
+        while let Ok(_batch) = following.next().await {}
+        tokio::time::sleep(ms(1_000)).await;
+        let lines = lines.0.lock().unwrap();
+        let told = lines.iter().filter(|line| line.contains("an upstream "));
+        told.cloned().collect::<Vec<_>>()
+    };
+    let closes = "INFO an upstream was shut down";
+    let failed = "WARN an upstream failed";
+    assert_eq!(leave(0, true).await, [closes]);
+    all[0].link.replace(Some(memory(1)));
+    assert_eq!(leave(1, false).await, [failed]);
+    // Nobody is left.
+    assert_eq!(leave(0, true).await, [failed]);
+}
