@@ -110,7 +110,7 @@ impl RemoteFollowing {
                 self.opening
                     .get_or_insert_with(|| Opening::new(&link, upstream, cluster, self.shard));
             }
-            // It goes on while no upstream is kept to.
+            // Also while no upstream is kept to: if it fails then, its follower is ready for the next one.
             let Some(opening) = &mut self.opening else {
                 changed.await;
                 continue;

@@ -149,7 +149,20 @@ async fn streams_that_were_opened_together_and_fail_cost_one_search_for_an_upstr
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_old_opening_that_fails_has_an_upstream_left_that_is_gone_again() {
+async fn an_opening_is_refused_also_while_no_upstream_is_kept_to() {
+    let upstream = Lagging::new();
+    let log = RemoteLog::new(vec![Arc::new(Arc::clone(&upstream))], Env::system());
+    log.formed().await;
+    *upstream.refusals.lock().unwrap() = vec![ms(10), ms(500)];
+    upstream.link.replace(None);
+    let follower = async || log.follow(SHARD).next().await.expect_err("it is refused");
+    let both = async { tokio::join!(follower(), follower()) };
+    timeout(ms(1_000), both).await.expect("neither is put off");
+    assert!(!log.is_connected());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upstream_that_is_gone_again_is_left_when_an_old_opening_fails() {
     let upstream = Lagging::new();
     let log = RemoteLog::new(vec![Arc::new(Arc::clone(&upstream))], Env::system());
     log.formed().await;
@@ -215,7 +228,7 @@ async fn one_that_leaves_in_order_is_no_warning_where_there_is_another() {
         all[index].is_leaving.store(in_order, Ordering::Relaxed);
         all[index].link.replace(None);
         while let Ok(_batch) = following.next().await {}
-        tokio::time::sleep(ms(1_000)).await;
+        sleep(ms(1_000)).await;
         let lines = lines.0.lock().unwrap();
         let told = lines.iter().filter(|line| line.contains("an upstream "));
         told.cloned().collect::<Vec<_>>()
