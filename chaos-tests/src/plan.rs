@@ -50,6 +50,8 @@ pub(crate) struct Plan {
     pub(crate) rate: u64,
     /// Subscribers that hop.
     pub(crate) subscribers: usize,
+    /// So many of them have a Bayeux session.
+    pub(crate) sessions: usize,
     /// Channels.
     pub(crate) channels: usize,
     /// Longest step forward of a clock, seconds. Steps back are always up to the longest there are.
@@ -73,6 +75,7 @@ impl Plan {
             publishers: usize::try_from(dice.between(6, 12)).expect("a few"),
             rate: dice.between(60, 200),
             subscribers: usize::try_from(dice.between(24, 60)).expect("a few"),
+            sessions: 4,
             channels: usize::try_from(dice.between(8, 24)).expect("a few"),
             ahead_max: if dice.chance(50) {
                 SHORT_STEP_MAX

@@ -13,6 +13,7 @@ use anyhow::{Context as _, bail};
 use clap::ValueEnum;
 
 use crate::{
+    dice::Dice,
     fault::{ALL, Kind},
     load,
     plan::Plan,
@@ -47,6 +48,8 @@ pub enum Which {
     Moves,
     /// More than a node with little of a processor can take, large commands, many snapshots.
     Pressure,
+    /// All faults on a cluster of 8 to 16 shards, half of whose subscribers have a session.
+    Shards,
 }
 
 /// What the command line asks for.
@@ -153,6 +156,22 @@ fn courses(wanted: &Wanted, can: &[Kind]) -> Vec<Course> {
                 ..Course::new("pressure", wanted, Drive::Storm(kinds.into()))
             }]
         }
+        Which::Shards => vec![shards(wanted, can)],
+    }
+}
+
+/// Every fault comes upon many leaders and many streams of an edge at once, and sessions read from many shards.
+fn shards(wanted: &Wanted, can: &[Kind]) -> Course {
+    let shards = Dice::new(wanted.seed, "shards").between(8, 16);
+    Course {
+        plan: Plan {
+            shards: u16::try_from(shards).expect("at most 16"),
+            subscribers: 48,
+            sessions: 24,
+            channels: 64,
+            ..Plan::of(wanted.seed, 3)
+        },
+        ..Course::new("shards", wanted, Drive::Storm(can.to_vec()))
     }
 }
 

@@ -224,6 +224,7 @@ impl Course {
         load.publishers = plan.publishers;
         load.rate = plan.rate;
         load.subscribers = plan.subscribers;
+        load.sessions = plan.sessions;
         load.channels = plan.channels;
         load.padding_max = self.padding_max.unwrap_or(load.padding_max);
         load.stay_ms = self.stay_ms.unwrap_or(load.stay_ms);

@@ -15,8 +15,8 @@ const ROW: &str = "ledger: |";
 /// What to strike, and for how long.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// The run: `composed` (all faults, 3 and 5 nodes), `power`, `lying` (the control), `corruption`, `moves` or
-    /// `pressure`.
+    /// The run: `composed` (all faults, 3 and 5 nodes), `power`, `lying` (the control), `corruption`, `moves`,
+    /// `pressure` or `shards`.
     #[arg(long, default_value = "composed")]
     run: String,
     /// How long faults go on, minutes.
@@ -63,7 +63,7 @@ impl Arguments {
     }
 
     /// The share of `cargo xtask long`: every run there is.
-    pub(crate) fn long() -> [Self; 6] {
+    pub(crate) fn long() -> [Self; 7] {
         let runs = [
             ("composed", 30.0),
             ("power", 15.0),
@@ -71,6 +71,7 @@ impl Arguments {
             ("corruption", 15.0),
             ("moves", 10.0),
             ("pressure", 30.0),
+            ("shards", 15.0),
         ];
         runs.map(|(run, minutes)| Self {
             run: run.to_owned(),
