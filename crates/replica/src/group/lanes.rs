@@ -106,12 +106,22 @@ impl Group {
         let mut writer = away(spawn.as_ref(), creating)
             .await
             .map_err(|error| error.to_string())?;
+        let mut received = 0;
         loop {
             let piece = up.next().await.ok_or("the stream ended early")?;
             let piece = piece.map_err(|error| error.to_string())?;
             // What room is left is the log's.
             if self.stays_at_the_brim().await {
                 return Err("the disk is full".into());
+            }
+            received += piece.len() as u64;
+            // More would take room that others have booked, and one that cannot be read ends the node that installs it.
+            if let Some(told) = head.snapshot_bytes
+                && (received > told || (piece.is_empty() && received < told))
+            {
+                return Err(format!(
+                    "{received} bytes have come, not the {told} that were told"
+                ));
             }
             if piece.is_empty() {
                 break;

@@ -119,6 +119,23 @@ async fn replicas_write_their_snapshots_at_different_times() {
     cluster.assert_nobody_ended();
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_of_another_length_than_it_tells_is_not_installed_and_comes_again() {
+    for copies in [0, 2] {
+        let mut cluster = small_state(3);
+        cluster.start_all().await;
+        cluster.served(0).await;
+        cluster.stop(2).await;
+        let (newest, _) = publish_until(&cluster, 8).await;
+        cluster.net.repeat_pieces(copies);
+        cluster.start(2).await;
+        cluster.served(2).await;
+        assert!(cluster.net.snapshots(&cluster.address(2)) >= 2);
+        assert_eq!(cluster.publish(2, EVENT_BYTES).await, newest + 1);
+        cluster.assert_nobody_ended();
+    }
+}
+
 /// Bytes that are left of a disk whose shard has 2 MB.
 const LITTLE_ROOM: u64 = 1_600_000;
 

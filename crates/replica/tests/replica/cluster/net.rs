@@ -44,6 +44,8 @@ struct State {
     asked: BTreeMap<String, u64>,
     /// Snapshots on their way or gone so far, by whom they were for.
     snapshots: BTreeMap<String, u64>,
+    /// How often each piece of the next snapshot arrives, where that is not once.
+    piece_copies: Option<usize>,
     /// Messages with entries or commits so far, and answers to them, by whom they were for.
     appends: BTreeMap<String, (u64, u64)>,
     /// Bytes of commands so far, by whom they were for.
@@ -149,6 +151,11 @@ impl Net {
     /// How many questions were sent to `to`.
     pub(crate) fn asked(&self, to: &str) -> u64 {
         self.state().asked.get(to).copied().unwrap_or_default()
+    }
+
+    /// Each large piece of the next snapshot that has any arrives so many times.
+    pub(crate) fn repeat_pieces(&self, copies: usize) {
+        self.state().piece_copies = Some(copies);
     }
 
     /// How many snapshots were sent to `to`.
@@ -265,6 +272,10 @@ impl Peers for Cable {
             if lane == Lane::Snapshot {
                 *self.net.state().snapshots.entry(to.clone()).or_default() += 1;
             }
+            let up = match lane {
+                Lane::Snapshot => repeating_pieces(up, Arc::clone(&self.net)),
+                _ => up,
+            };
             let delay = self.net.state().delay;
             let late = move |message: Bytes| async move {
                 tokio::time::sleep(delay).await;
@@ -351,4 +362,17 @@ fn breaking(stream: Stream, net: Arc<Net>, a: String, b: String) -> Stream {
     });
     let broken = async move { net.broken(&a, &b).await };
     carried.take_until(Box::pin(broken)).boxed()
+}
+
+/// A snapshot's stream, as [`Net::repeat_pieces`] wants it.
+fn repeating_pieces(up: BoxStream<'static, Bytes>, net: Arc<Net>) -> BoxStream<'static, Bytes> {
+    let mut copies = None;
+    let repeated = up.flat_map(move |message| {
+        let count = match message.len() > LARGE {
+            true => *copies.get_or_insert_with(|| net.state().piece_copies.take().unwrap_or(1)),
+            false => 1,
+        };
+        futures_util::stream::repeat(message).take(count)
+    });
+    repeated.boxed()
 }
