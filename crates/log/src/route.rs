@@ -227,7 +227,8 @@ impl Route {
     /// # Errors
     /// Always: what is known of the submission.
     pub fn give_up(&mut self) -> Result<Reply, LogError> {
-        let error = if self.may_be_stored {
+        // Planted: see docs/internals/planted-bugs.md.
+        let error = if self.may_be_stored && !cfg!(halley_bug = "refused_after_lost_answer") {
             LogError::UnknownOutcome
         } else {
             self.last.clone()

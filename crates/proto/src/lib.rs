@@ -1,4 +1,4 @@
-//! Messages and services of gRPC, generated from `proto/`. Only [`halley-rpc`] and [`halley-client`] know them, and nothing
+//! Messages and services of gRPC, generated from `proto/`. Of the product only [`halley-rpc`] and [`halley-client`] know them, and nothing
 //! in them is a type of the domain.
 //!
 //! Invariant: `generated/` is what `proto/` gives; a test holds it to that, and writes it anew when it is told to. It is kept

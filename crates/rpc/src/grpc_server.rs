@@ -7,7 +7,7 @@ use halley_auth::Access;
 use halley_env::{Env, Task};
 use halley_hub::Hub;
 use halley_log::{ClusterAdmin, NodeView, Publisher};
-use halley_net::{Proxies, ServerSide};
+use halley_net::{DrainSwitch, Proxies, ServerSide};
 use halley_wire::limits::Limits;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
@@ -121,10 +121,8 @@ impl GrpcServer {
         let listening = Listening::start(name, listener, tls, served, own, |incoming, stopping| {
             let leave = stopping.begins().map(drop).boxed();
             let cluster = Cluster::new(admin, access, config.deadline, stopping.clone(), &env);
-            let broker = BrokerServer::new(Broker::new(hub, publisher, config, stopping, env))
-                .max_decoding_message_size(limits::DECODED_BYTES_MAX);
             let readable = "built-in descriptors are readable";
-            let routes = Routes::new(broker)
+            let routes = routes_of(Broker::new(hub, publisher, config, stopping, env))
                 .add_service(ClusterServer::new(cluster))
                 .add_service(HealthServer::from_arc(Arc::clone(&health)))
                 .add_service(reflection().build_v1().expect(readable))
@@ -161,6 +159,18 @@ impl GrpcServer {
         self.health.enter(Phase::Stopping);
         self.listening.stop(self.grace).await;
     }
+}
+
+/// `halley.v1.Broker` without a listener, for callers in the same process. It never drains.
+#[doc(hidden)]
+#[must_use]
+pub fn broker_service(hub: Hub, publisher: Publisher, config: GrpcConfig, env: Env) -> Routes {
+    let (_, never) = DrainSwitch::new(&env);
+    routes_of(Broker::new(hub, publisher, config, never, env))
+}
+
+fn routes_of(broker: Broker) -> Routes {
+    Routes::new(BrokerServer::new(broker).max_decoding_message_size(limits::DECODED_BYTES_MAX))
 }
 
 /// The listener's transport, for connections that may become so old.

@@ -24,7 +24,7 @@ mod socket;
 mod status;
 mod upstream;
 
-pub use grpc_server::{GrpcConfig, GrpcServer};
+pub use grpc_server::{GrpcConfig, GrpcServer, broker_service};
 pub use peer_server::{PeerConfig, PeerServer};
 pub use peers::GrpcPeers;
 pub use upstream::{EndpointError, GrpcUpstream};

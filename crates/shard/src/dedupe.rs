@@ -122,7 +122,9 @@ impl Producer {
     /// A node's own commands are independent of each other: one may come late. A client's numbers only rise: one
     /// below the newest is of a link that the client has given up with it, and would stand behind its successors.
     fn floor(&self) -> u64 {
-        let newest = self.answers.last().filter(|_| self.client);
+        // Planted: see docs/internals/planted-bugs.md.
+        let only_rises = self.client && !cfg!(halley_bug = "given_up_stored_late");
+        let newest = self.answers.last().filter(|_| only_rises);
         newest.map_or(self.stale, |(newest, _)| newest.max(self.stale))
     }
 }
@@ -253,6 +255,10 @@ impl Producers {
                 oldest: floor - 1,
             };
             return Some(Reply::Refused(refusal));
+        }
+        // Planted: see docs/internals/planted-bugs.md.
+        if cfg!(halley_bug = "previous_unchecked") {
+            return None;
         }
         let previous = stamp.previous?;
         let seen = producer.is_some_and(|producer| {

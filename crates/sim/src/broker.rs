@@ -21,6 +21,7 @@ use crate::{
     losses::Losses,
     net::Net,
     node::{Node, Role},
+    numbered,
     plan::Plan,
     publishers, readers,
     recorder::Recorder,
@@ -126,6 +127,10 @@ async fn story(broker: &Rc<Broker>, actors: &LocalSet) -> Result<(), String> {
     let mut publishing = Vec::new();
     for index in 0..plan.publishers {
         publishing.push(actors.spawn_local(publishers::run(Rc::clone(broker), index)));
+    }
+    if let Some(of_streams) = plan.numbered {
+        let client = |index| numbered::run(Rc::clone(broker), of_streams, index);
+        publishing.extend((0..of_streams.clients).map(|index| actors.spawn_local(client(index))));
     }
     let storm = actors.spawn_local(storm::blow(Rc::clone(broker)));
     let mut reading = vec![actors.spawn_local(readers::run(Rc::clone(broker)))];

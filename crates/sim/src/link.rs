@@ -19,7 +19,7 @@ use halley_log::{
     UpstreamFollow, UpstreamStanding,
     follow::{decode_interest, encode_down},
 };
-use halley_shard::{Revision, ShardId, codec};
+use halley_shard::{Refusal, Reply, Revision, ShardId, codec};
 use tokio::{sync::Notify, time::Instant};
 
 use crate::{plan::Plan, process::Process, seeded::SeededRng};
@@ -234,9 +234,14 @@ impl Upstream for Link {
                 tokio::spawn(Gated::new(gate, again));
             }
             match log.submit(shard, command, deadline).await {
+                // Who sends twice has not heard of the first: a refusal that no shard remembers says nothing of the other.
+                Ok(Reply::Refused(Refusal::OutOfSequence { .. } | Refusal::Overloaded { .. }))
+                | Err(_)
+                    if repeated =>
+                {
+                    Err(LogError::UnknownOutcome)
+                }
                 Ok(answer) => Ok(codec::encode_reply(&answer)),
-                // Who sends twice has not heard of the first: its refusal says nothing of the other.
-                Err(_) if repeated => Err(LogError::UnknownOutcome),
                 Err(error) => Err(error),
             }
         }))

@@ -21,6 +21,7 @@ mod link;
 mod losses;
 mod net;
 mod node;
+mod numbered;
 mod plan;
 mod process;
 mod publishers;

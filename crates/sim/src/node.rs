@@ -22,6 +22,7 @@ use crate::{
     lineage::{self, DATA, Lineage},
     link::Link,
     net::{Cable, Net, address},
+    numbered::Service,
     plan::Plan,
     process::{Crash, Crashed, Process},
     recorder::Recorder,
@@ -48,6 +49,7 @@ pub(crate) struct Role {
     pub(crate) hub: Hub,
     pub(crate) publisher: Publisher,
     pub(crate) sessions: Sessions,
+    pub(crate) service: Service,
     /// The process behind it.
     pub(crate) process: Arc<Process>,
     pub(crate) clock: Arc<dyn Clock>,
@@ -61,6 +63,7 @@ impl Role {
         Self {
             node,
             clock: Arc::clone(&env.clock),
+            service: Service::new(hub.clone(), publisher.clone(), env.clone()),
             sessions: Sessions::new(hub.clone(), publisher.clone(), env),
             hub,
             publisher,

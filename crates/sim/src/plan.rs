@@ -2,7 +2,9 @@
 
 use std::{fmt, time::Duration};
 
+use halley_log::quotas::QuotaConfig;
 use halley_replica::{Keeping, Timing};
+use halley_rpc::GrpcConfig;
 use halley_shard::{Retention, Settings, ShardCount};
 
 use crate::{seeded::SeededRng, storm::FAULTS};
@@ -14,6 +16,8 @@ const AMPLE_BYTES: u64 = 64 << 20;
 const SNAPSHOT_FAULTS: [(u64, u64); 2] = [(0x696e_7374, 25), (0x6c61_6767, 15)];
 /// Seeds that are multiples of this have many shards. Such a run takes several times as long as another.
 const MANY_SHARDS_EVERY: u64 = 25;
+/// Seeds that are multiples of this have clients of `PublishStream`.
+const NUMBERED_EVERY: u64 = 7;
 
 /// Everything that is decided before a run begins.
 #[derive(Clone, Debug)]
@@ -74,6 +78,43 @@ pub(crate) struct Plan {
     pub streamed_percent: u64,
     /// In the end all replicas are gone for so long.
     pub outage: Option<Duration>,
+    /// Clients of `PublishStream`.
+    pub numbered: Option<Numbered>,
+}
+
+/// The clients of `PublishStream`, and what nodes allow them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Numbered {
+    /// How many there are.
+    pub clients: u64,
+    /// Publishes of each.
+    pub publishes: u64,
+    /// Those of them that may be unanswered at a time.
+    pub in_flight: u64,
+    /// How long a node tries to store one.
+    pub deadline: Duration,
+    /// Of each address at each node.
+    pub quotas: QuotaConfig,
+}
+
+impl Numbered {
+    fn of(rng: &SeededRng) -> Self {
+        let quota = |from, to| u32::try_from(rng.now_and_then(30, from, to)).expect("small");
+        Self {
+            clients: rng.between(1, 3),
+            publishes: rng.between(50, 200),
+            in_flight: 1 << rng.between(1, 6),
+            deadline: match rng.chance(50) {
+                true => rng.millis(500, 5_000),
+                false => GrpcConfig::default().deadline,
+            },
+            quotas: QuotaConfig {
+                publishes_per_second: quota(10, 100),
+                channels_per_minute: quota(8, 30),
+                ..QuotaConfig::default()
+            },
+        }
+    }
 }
 
 impl Plan {
@@ -101,6 +142,9 @@ impl Plan {
             let shards = u16::try_from(rng.between(8, 16)).expect("at most 16");
             plan.shards = ShardCount::new(shards).expect("8 to 16 shards");
             plan.sessions = 20;
+        }
+        if seed.is_multiple_of(NUMBERED_EVERY) {
+            plan.numbered = Some(Numbered::of(&SeededRng::new(seed ^ 0x6e75_6d62)));
         }
         plan
     }
@@ -170,6 +214,7 @@ impl Plan {
                 _ => 100,
             },
             outage: None,
+            numbered: None,
         }
     }
 }
@@ -232,6 +277,10 @@ impl fmt::Display for Plan {
             self.fault_percent,
             self.settings.retention.events_max,
             self.streamed_percent,
-        )
+        )?;
+        match self.numbered {
+            Some(it) => write!(f, " numbered={}x{}", it.clients, it.publishes),
+            None => Ok(()),
+        }
     }
 }

@@ -86,6 +86,28 @@ impl Recorder {
         node: u32,
         keyed: bool,
     ) -> Attempt {
+        self.attempts(value, channel, node, keyed.then_some(value), None)
+    }
+
+    /// Somebody sends `value` in a stream, whose own number and that of the publish are `sequence`.
+    pub(crate) fn numbers(
+        &self,
+        value: u64,
+        channel: &ChannelName,
+        node: u32,
+        sequence: (u64, u64),
+    ) -> Attempt {
+        self.attempts(value, channel, node, None, Some(sequence))
+    }
+
+    fn attempts(
+        &self,
+        value: u64,
+        channel: &ChannelName,
+        node: u32,
+        key: Option<u64>,
+        sequence: Option<(u64, u64)>,
+    ) -> Attempt {
         let attempt = {
             let mut inner = self.0.borrow_mut();
             inner.attempts += 1;
@@ -97,8 +119,8 @@ impl Recorder {
             message: Message(value),
             channel: inner.channel(channel.as_str()),
             node: Node(node),
-            key: keyed.then_some(value),
-            sequence: None,
+            key,
+            sequence,
         });
         attempt
     }

@@ -97,7 +97,9 @@ const ROOMS: &[(&str, &[&str])] = &[
             "halley-env",
             "halley-hub",
             "halley-log",
+            "halley-proto",
             "halley-replica",
+            "halley-rpc",
             "halley-session",
             "halley-shard",
             "halley-store",
@@ -123,7 +125,10 @@ const OUTSIDE: &[(&str, &[&str])] = &[
         "hyper-util",
         &["halley-client", "halley-http", "halley-ops", "halley-rpc"],
     ),
-    ("tonic", &["halley-rpc", "halley-client", "halley-proto"]),
+    (
+        "tonic",
+        &["halley-rpc", "halley-client", "halley-proto", "halley-sim"],
+    ),
     (
         "rustls",
         &[

@@ -365,7 +365,9 @@ impl Queue {
                 State::Back(mut order, Err(error)) if refused_for_now(&error).is_some() => {
                     let has_no_room = matches!(refused_for_now(&error), Some(ForNow::NoRoom));
                     had_no_room |= has_no_room;
-                    if place == self.first && !has_no_room {
+                    // Planted: see docs/internals/planted-bugs.md.
+                    let is_next = place == self.first || cfg!(halley_bug = "all_resent_as_next");
+                    if is_next && !has_no_room {
                         // The one before it is settled, whether the shard still remembers that or not.
                         order.stream.previous = None;
                     }
