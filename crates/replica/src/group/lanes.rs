@@ -115,7 +115,7 @@ impl Group {
                 return Err("the disk is full".into());
             }
             received += piece.len() as u64;
-            // More would take room that others have booked, and one that cannot be read ends the node that installs it.
+            // A longer snapshot takes room that others have booked. Neither it nor a shorter one can be read, which ends who installs it.
             if let Some(told) = head.snapshot_bytes
                 && (received > told || (piece.is_empty() && received < told))
             {
