@@ -13,7 +13,10 @@ use halley_env::Rng as _;
 use halley_proto::v1::{self, publish_outcome};
 use halley_shard::ChannelName;
 use halley_wire::Code;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep, sleep_until, timeout},
+};
 
 use self::call::Call;
 pub(crate) use self::service::Service;
@@ -48,7 +51,7 @@ struct Client {
     next_burst: Instant,
 }
 
-/// Publishes what the plan says; ends once everything is answered or given up.
+/// Publishes what the plan says; ends once everything is answered or given up, and no node goes on with a call.
 pub(crate) async fn run(broker: Rc<Broker>, plan: Numbered, index: u64) -> Result<(), String> {
     let mut client = Client {
         rng: SeededRng::new(broker.plan.seed ^ (0x6e75_6d00 + (index << 40))),
@@ -59,16 +62,19 @@ pub(crate) async fn run(broker: Rc<Broker>, plan: Numbered, index: u64) -> Resul
         unanswered: VecDeque::new(),
         next_burst: Instant::now(),
     };
+    let mut serving = JoinSet::new();
     while !client.is_done() {
         let mut pause = client.rng.millis(0, 200);
         if let Some(role) = client.broker.pick(&client.rng) {
-            let call = Call::open(&client.broker.plan, &role, index, &client.rng);
+            let call = Call::open(&client.broker.plan, &role, index, &client.rng, &mut serving);
             client.say(format_args!("calls node {}", role.node + 1));
             pause += client.publish_in(call).await?;
         }
         client.leave()?;
         sleep(pause).await;
     }
+    // What was given up may be stored until then.
+    serving.join_all().await;
     Ok(())
 }
 
@@ -118,7 +124,7 @@ impl Client {
                 }
             }
         }
-        call.close();
+        call.close().await?;
         Ok(Duration::ZERO)
     }
 

@@ -9,6 +9,7 @@ use halley_env::Rng as _;
 use halley_proto::v1::{PublishRequest, PublishStreamResponse};
 use tokio::{
     sync::mpsc,
+    task::JoinSet,
     time::{Instant, sleep, sleep_until},
 };
 use tonic::Status;
@@ -33,8 +34,14 @@ pub(super) struct Call {
 }
 
 impl Call {
-    /// A call of client number `client` to the node of `role`. The node's task ends with the call or with the node.
-    pub(super) fn open(plan: &Plan, role: &Role, client: u64, rng: &SeededRng) -> Self {
+    /// A call of client number `client` to the node of `role`. The node's end is a task of `serving`.
+    pub(super) fn open(
+        plan: &Plan,
+        role: &Role,
+        client: u64,
+        rng: &SeededRng,
+        serving: &mut JoinSet<()>,
+    ) -> Self {
         let (requests, arriving) = mpsc::unbounded_channel();
         let (answering, answers) = mpsc::unbounded_channel();
         let delay = rng.millis(0, plan.delay_ms);
@@ -42,8 +49,8 @@ impl Call {
         let noticed_after = delay + stall + Duration::from_millis(rng.now_and_then(30, 1, 5_000));
         let answered = role.service.publish_stream(plan, client, arrived(arriving));
         let (process, mut answered) = (role.process.clone(), role.process.makes(answered));
-        tokio::task::spawn_local(async move {
-            let serving = async {
+        serving.spawn_local(async move {
+            let passing_on = async {
                 while let Some(answer) = answered.next().await {
                     let _heard_or_not = answering.send((Instant::now() + delay, answer));
                 }
@@ -52,7 +59,7 @@ impl Call {
                 biased;
                 () = process.gone() => {}
                 () = async { answering.closed().await; sleep(noticed_after).await } => {}
-                () = serving => {}
+                () = passing_on => {}
             }
         });
         Self {
@@ -80,8 +87,15 @@ impl Call {
     }
 
     /// Ends it in order: the client has every answer.
-    pub(super) fn close(self) {
+    ///
+    /// # Errors
+    /// The node says more.
+    pub(super) async fn close(mut self) -> Result<(), String> {
         self.put(None);
+        match self.next().await? {
+            Some(more) => Err(format!("number {} is answered again", more.sequence)),
+            None => Ok(()),
+        }
     }
 
     fn put(&self, message: Option<PublishRequest>) {

@@ -50,7 +50,7 @@ impl Service {
         let (routes, quotas) = self.started.get_or_init(|| self.start(plan));
         // The third client has the address of the first.
         let from = SocketAddr::from(([198, 51, 100, u8::from(client == 1)], 1));
-        // A quota lets a full batch pass at once, which is more than a stream has: others of its address have used that up.
+        // A quota lets a full batch pass at once. This uses that up, or no stream here would ever wait.
         let _used_or_not = quotas.publish(from.ip().into(), BATCH_EVENTS_MAX, 0);
         let mut request = Request::new(requests);
         request.extensions_mut().insert(TcpConnectInfo {
