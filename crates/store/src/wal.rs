@@ -16,6 +16,7 @@ mod live;
 mod reading;
 mod recover;
 mod repair;
+mod scan;
 mod segment;
 mod shared;
 #[cfg(test)]

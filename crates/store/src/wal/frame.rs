@@ -55,10 +55,17 @@ pub(super) struct Frame {
     body_crc: u32,
 }
 
+impl Frame {
+    /// Bytes of head and body.
+    pub(super) fn len(self) -> usize {
+        FRAME_HEAD + self.body as usize
+    }
+}
+
 /// What lies at some place of a segment.
 #[derive(Debug)]
 pub(super) enum Found<'a> {
-    /// A whole frame and its body.
+    /// A whole frame and its bytes, head and body.
     Whole(Frame, &'a [u8]),
     /// A frame's head, and a body that is not what was written or not there.
     Broken(Frame),
@@ -146,24 +153,22 @@ fn frame_crc(head: &[u8], at: End) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&place), &head[8..FRAME_HEAD])
 }
 
-/// What lies at `offset` of segment `segment`, whose bytes are `bytes`.
-pub(super) fn find(bytes: &[u8], segment: u64, offset: usize) -> Found<'_> {
-    let Some(frame) = head_at(bytes, segment, offset) else {
+/// What `bytes` begin with, which lie at `at`.
+pub(super) fn find(bytes: &[u8], at: End) -> Found<'_> {
+    let Some(frame) = read_head(bytes, at) else {
         return Found::Nothing;
     };
-    let start = offset + FRAME_HEAD;
-    match bytes.get(start..start + frame.body as usize) {
-        Some(body) if crc32c::crc32c(body) == frame.body_crc => Found::Whole(frame, body),
+    match bytes.get(..frame.len()) {
+        Some(all) if crc32c::crc32c(&all[FRAME_HEAD..]) == frame.body_crc => {
+            Found::Whole(frame, all)
+        }
         _ => Found::Broken(frame),
     }
 }
 
-fn head_at(bytes: &[u8], segment: u64, offset: usize) -> Option<Frame> {
-    let head = bytes.get(offset..offset + FRAME_HEAD)?;
-    let at = End {
-        segment,
-        offset: offset as u64,
-    };
+/// The frame's head that `bytes` begin with, which lie at `at`.
+pub(super) fn read_head(bytes: &[u8], at: End) -> Option<Frame> {
+    let head = bytes.get(..FRAME_HEAD)?;
     if u32_at(head, 0) != FRAME_MAGIC || u32_at(head, 4) != frame_crc(head, at) {
         return None;
     }
@@ -185,14 +190,6 @@ fn head_at(bytes: &[u8], segment: u64, offset: usize) -> Option<Frame> {
         body: u32_at(head, 12),
         body_crc: u32_at(head, 16),
     })
-}
-
-/// The offset of the first frame head that lies behind `offset`, whatever is around it.
-pub(super) fn next_head(bytes: &[u8], segment: u64, offset: usize) -> Option<usize> {
-    let from = (offset + 1).next_multiple_of(ALIGN);
-    (from..bytes.len())
-        .step_by(ALIGN)
-        .find(|&at| head_at(bytes, segment, at).is_some())
 }
 
 /// The end of what is not zero in `bytes` from `offset` on; `None` when all of it is zero.

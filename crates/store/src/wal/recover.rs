@@ -19,6 +19,7 @@ use super::{
     OpenError, change,
     frame::{self, BadHead, End, FRAME_HEAD, Found, Frame, Kind, SEGMENT_HEAD},
     index::Index,
+    scan::Scan,
     segment,
 };
 use crate::Reading;
@@ -78,31 +79,24 @@ pub(super) fn read(
     if let Some(pair) = segments.windows(2).find(|pair| pair[0] + 1 != pair[1]) {
         return Err(walk.corrupt(pair[0] + 1, 0, "the segment is missing"));
     }
-    let bytes = load(disk, directory, newest)?;
     let mut spare_torn = false;
-    if segments.len() > 1 && walk.is_unused(newest, &bytes)? {
-        spare_torn = frame::last_nonzero(&bytes, 0).is_some();
-        walk.repairs.unused = segments.pop();
+    if segments.len() > 1 {
+        let mut scan = Scan::open(disk, directory, newest)?;
+        if walk.is_unused(&mut scan)? {
+            spare_torn = scan.last_nonzero(0)?.is_some();
+            walk.repairs.unused = segments.pop();
+        }
     }
-    drop(bytes);
     reading.begin(segments.len());
     for (at, &number) in segments.iter().enumerate() {
-        let bytes = load(disk, directory, number)?;
-        walk.segment(number, &bytes, at + 1 == segments.len())?;
+        let mut scan = Scan::open(disk, directory, number)?;
+        walk.segment(&mut scan, at + 1 == segments.len())?;
         reading.note();
     }
     if spare_torn && walk.repairs.torn.is_some() {
         return Err(walk.corrupt(newest, 0, "it was begun, and the segment before is torn"));
     }
     walk.finish(segments).map(Some)
-}
-
-fn load(disk: &dyn Disk, directory: &Path, number: u64) -> io::Result<Vec<u8>> {
-    let file = disk.open(&segment::path(directory, number))?;
-    let length = usize::try_from(file.length()?).map_err(|_| io::ErrorKind::FileTooLarge)?;
-    let mut bytes = vec![0; length];
-    file.read_at(&mut bytes, 0)?;
-    Ok(bytes)
 }
 
 /// The reading of one segment after the other.
@@ -147,17 +141,18 @@ impl<'a> Walk<'a> {
     }
 
     /// Whether the newest segment, not the only one, was never begun, or its start is torn.
-    fn is_unused(&self, number: u64, bytes: &[u8]) -> Result<bool, OpenError> {
-        let begun = frame::read_segment_head(bytes);
-        let start = frame::find(bytes, number, SEGMENT_HEAD);
+    fn is_unused(&self, scan: &mut Scan) -> Result<bool, OpenError> {
+        let number = scan.number;
+        let begun = frame::read_segment_head(&scan.head()?);
+        let start = scan.find(SEGMENT_HEAD)?;
         if let (Ok(_), Found::Whole(..)) | (Err(BadHead::Version(_)), _) = (begun, &start) {
             return Ok(false);
         }
         let after = match start {
             Found::Whole(frame, _) | Found::Broken(frame) => {
-                frame::last_nonzero(bytes, SEGMENT_HEAD + frame_len(frame))
+                scan.last_nonzero(SEGMENT_HEAD + frame.len())?
             }
-            Found::Nothing => frame::next_head(bytes, number, SEGMENT_HEAD),
+            Found::Nothing => scan.next_head(SEGMENT_HEAD)?,
         };
         match after {
             Some(at) => Err(self.corrupt(number, 0, format!("its start is damaged before {at}"))),
@@ -165,36 +160,38 @@ impl<'a> Walk<'a> {
         }
     }
 
-    fn segment(&mut self, number: u64, bytes: &[u8], newest: bool) -> Result<(), OpenError> {
+    fn segment(&mut self, scan: &mut Scan, newest: bool) -> Result<(), OpenError> {
+        let number = scan.number;
         if self.roll.is_none() && self.index.is_some() && !newest {
             return Err(self.corrupt(number - 1, self.end.offset as usize, "damaged"));
         }
-        let mut offset = self.start(number, bytes)?;
+        let mut offset = self.start(scan)?;
         if self.roll.take().is_none() && self.repairs.roll.is_some() {
             // The segment before lacks its mark: then nothing was written here but the start.
-            if frame::last_nonzero(bytes, offset).is_some() {
+            if scan.last_nonzero(offset)?.is_some() {
                 return Err(self.corrupt(number - 1, 0, "its end is damaged"));
             }
         }
         loop {
-            match frame::find(bytes, number, offset) {
+            match scan.find(offset)? {
                 Found::Whole(frame, _) if frame.kind == Kind::Roll => {
-                    return self.rolled(number, bytes, offset, frame, newest);
+                    return self.rolled(scan, offset, frame, newest);
                 }
-                Found::Whole(frame, body) => {
-                    self.frame(number, offset, frame, body)?;
-                    let next = offset + frame_len(frame);
-                    self.ended(number, bytes, offset..next);
-                    offset = next;
+                Found::Whole(frame, bytes) => {
+                    self.frame(number, offset, frame, &bytes[FRAME_HEAD..])?;
+                    self.ended(number, offset, bytes.to_vec());
+                    offset += frame.len();
                 }
-                found => return self.tail(number, bytes, offset, &found, newest),
+                Found::Broken(frame) => return self.tail(scan, offset, Some(frame), newest),
+                Found::Nothing => return self.tail(scan, offset, None, newest),
             }
         }
     }
 
     /// The head and the checkpoint of a segment; where they end.
-    fn start(&mut self, number: u64, bytes: &[u8]) -> Result<usize, OpenError> {
-        let (named, length) = match frame::read_segment_head(bytes) {
+    fn start(&mut self, scan: &mut Scan) -> Result<usize, OpenError> {
+        let (number, have, head) = (scan.number, scan.length, scan.head()?);
+        let (named, length) = match frame::read_segment_head(&head) {
             Ok(head) => head,
             Err(BadHead::Damaged) => return Err(self.corrupt(number, 0, "its head is damaged")),
             Err(BadHead::Version(version)) => {
@@ -202,18 +199,17 @@ impl<'a> Walk<'a> {
                 return Err(self.corrupt(number, 0, reason));
             }
         };
-        if named != number || length != bytes.len() as u64 {
-            let have = bytes.len();
+        if named != number || length != have as u64 {
             let reason = format!("its head names segment {named} of {length} bytes, not {have}");
             return Err(self.corrupt(number, 0, reason));
         }
         let at = SEGMENT_HEAD;
-        let Found::Whole(frame, body) = frame::find(bytes, number, at) else {
+        let Found::Whole(frame, bytes) = scan.find(at)? else {
             return Err(self.corrupt(number, at, "its checkpoint is damaged"));
         };
-        let end = at + frame_len(frame);
+        let end = at + frame.len();
         let base = (at + FRAME_HEAD) as u64;
-        let changes = change::decode(body, frame.count, number, base);
+        let changes = change::decode(&bytes[FRAME_HEAD..], frame.count, number, base);
         let changes = changes.filter(|_| frame.kind == Kind::Checkpoint);
         let changes = changes.ok_or_else(|| self.corrupt(number, at, "no checkpoint"))?;
         if let Some(index) = &self.index {
@@ -236,7 +232,7 @@ impl<'a> Walk<'a> {
         }
         self.number = frame.number + 1;
         self.length = length;
-        self.ended(number, bytes, 0..end);
+        self.ended(number, 0, [&head, bytes].concat());
         Ok(end)
     }
 
@@ -275,20 +271,15 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
-    /// Notes that the log reaches to the end of what lies in `range`.
-    fn ended(&mut self, segment: u64, bytes: &[u8], range: Range<usize>) {
+    /// Notes that the log reaches to the end of `bytes`, which lie at `offset`.
+    fn ended(&mut self, segment: u64, offset: usize, bytes: Vec<u8>) {
         let at = |offset: usize| End {
             segment,
             offset: offset as u64,
         };
-        self.end = at(range.end);
-        self.repairs.last = Some((at(range.start), bytes[range].to_vec()));
-        if self
-            .repairs
-            .last
-            .as_ref()
-            .is_some_and(|(at, _)| at.offset == 0)
-        {
+        self.end = at(offset + bytes.len());
+        self.repairs.last = Some((at(offset), bytes));
+        if offset == 0 {
             self.clean = false;
         }
     }
@@ -296,35 +287,35 @@ impl<'a> Walk<'a> {
     /// The mark at `offset` that the log goes on in the next segment.
     fn rolled(
         &mut self,
-        number: u64,
-        bytes: &[u8],
+        scan: &mut Scan,
         offset: usize,
         frame: Frame,
         newest: bool,
     ) -> Result<(), OpenError> {
+        let number = scan.number;
         if frame.number != self.number || frame.body != 0 || frame.synced.segment != number + 1 {
             return Err(self.corrupt(number, offset, "the mark of its end does not fit"));
         }
         if newest {
             return Err(self.corrupt(number + 1, 0, "the log goes on in it, and it is not there"));
         }
-        if let Some(at) = frame::last_nonzero(bytes, offset + FRAME_HEAD) {
+        if let Some(at) = scan.last_nonzero(offset + FRAME_HEAD)? {
             return Err(self.corrupt(number, at, "something follows the mark of its end"));
         }
         self.roll = Some(frame);
         Ok(())
     }
 
-    /// What lies behind the last whole frame of a segment that has no mark of its end.
+    /// What lies behind the last whole frame of a segment that has no mark of its end; `broken` is the head of a frame there.
     fn tail(
         &mut self,
-        number: u64,
-        bytes: &[u8],
+        scan: &mut Scan,
         offset: usize,
-        found: &Found<'_>,
+        broken: Option<Frame>,
         newest: bool,
     ) -> Result<(), OpenError> {
-        let Some(torn) = frame::last_nonzero(bytes, offset) else {
+        let number = scan.number;
+        let Some(torn) = scan.last_nonzero(offset)? else {
             return Ok(());
         };
         if !newest {
@@ -334,12 +325,9 @@ impl<'a> Walk<'a> {
                 false => Err(self.corrupt(number, offset, "a frame is damaged")),
             };
         }
-        let later = match found {
-            Found::Broken(frame) => {
-                let end = offset + frame_len(*frame);
-                frame::last_nonzero(bytes, end)
-            }
-            Found::Whole(..) | Found::Nothing => frame::next_head(bytes, number, offset),
+        let later = match broken {
+            Some(frame) => scan.last_nonzero(offset + frame.len())?,
+            None => scan.next_head(offset)?,
         };
         if let Some(later) = later {
             let reason = format!("a frame is damaged, and something was written up to {later}");
@@ -365,8 +353,4 @@ impl<'a> Walk<'a> {
             repairs: self.repairs,
         })
     }
-}
-
-fn frame_len(frame: Frame) -> usize {
-    FRAME_HEAD + frame.body as usize
 }

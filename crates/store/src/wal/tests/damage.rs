@@ -8,7 +8,7 @@ use super::*;
 use crate::{
     Slot,
     seeded::Seeded,
-    wal::frame::{self, FRAME_HEAD, Found, SEGMENT_HEAD},
+    wal::frame::{self, End, FRAME_HEAD, Found, SEGMENT_HEAD},
 };
 
 const SEGMENT_BYTES: u64 = 8 * 1024;
@@ -91,8 +91,12 @@ impl Map {
                 continue;
             };
             let (mut frames, mut offset) = (Vec::new(), SEGMENT_HEAD);
-            while let Found::Whole(frame, _) = frame::find(&bytes, number, offset) {
-                let end = offset + FRAME_HEAD + frame.body as usize;
+            let place = |offset: usize| End {
+                segment: number,
+                offset: offset as u64,
+            };
+            while let Found::Whole(frame, _) = frame::find(&bytes[offset..], place(offset)) {
+                let end = offset + frame.len();
                 frames.push(offset as u64..end as u64);
                 offset = end;
             }
