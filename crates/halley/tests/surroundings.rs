@@ -1,8 +1,10 @@
 //! Nothing from outside brings a node down: few descriptors, a log that nobody reads, signals,
-//! a client that publishes without end.
+//! a client that publishes without end. And what a node takes of its machine when it is left alone.
 
 #[path = "surroundings/descriptors.rs"]
 mod descriptors;
+#[path = "surroundings/memory.rs"]
+mod memory;
 #[path = "surroundings/publishers.rs"]
 mod publishers;
 #[path = "surroundings/reader.rs"]

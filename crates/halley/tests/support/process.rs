@@ -191,10 +191,15 @@ pub(crate) fn lives(pid: u32) -> bool {
 
 /// Resident bytes of a process.
 pub(crate) fn resident_bytes(pid: u32) -> u64 {
+    status_bytes(pid, "VmRSS")
+}
+
+/// A figure of its memory, by its `name` in `/proc/PID/status`.
+pub(crate) fn status_bytes(pid: u32, name: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("it lives");
     let line = status
         .lines()
-        .find(|line| line.starts_with("VmRSS:"))
+        .find(|line| line.starts_with(name))
         .expect("every process has it");
     let kilobytes: u64 = line
         .split_whitespace()

@@ -153,16 +153,18 @@ fn try_open(
         ..identity
     };
     identity.save(disk.as_ref(), directory)?;
+    // Before the log is read: sled allocates 27 MB of zeros and hardly uses them. They take no memory, unless the allocator has
+    // to clear pages for them that were in use before.
+    let noting = config.catalogue.then(|| catalogue(directory, env));
     let wal = match open_log(config, env, disk, fatal, log) {
         Ok(wal) => wal,
         Err(error @ OpenError::Corrupt { .. }) => return Ok(Err(error.to_string())),
         Err(OpenError::Io(error)) => return Err(error.into()),
     };
     let snapshots = Snapshots::open(Arc::clone(disk), directory.join("snapshots"))?;
-    let snapshots = if config.catalogue {
-        catalogued(snapshots, directory, env)
-    } else {
-        snapshots
+    let snapshots = match noting {
+        Some(noting) => snapshots.noting(noting),
+        None => snapshots,
     };
     if let Some(group) = hole(&wal, &snapshots) {
         return Ok(Err(format!(
@@ -221,16 +223,16 @@ fn new_id(config: &ReplicaConfig, env: &Env) -> NodeId {
     NodeId::draw(env.rng.as_ref())
 }
 
-/// `snapshots` with a catalogue, which is made anew when it does not open.
-fn catalogued(snapshots: Snapshots, directory: &Path, env: &Env) -> Snapshots {
+/// The catalogue for snapshots to note in, which is made anew when it does not open.
+fn catalogue(directory: &Path, env: &Env) -> Noting {
     let (catalogue, rebuilt) = Catalogue::open(&directory.join("catalogue"));
     if rebuilt != Rebuilt::No {
         tracing::warn!(?rebuilt, "the catalogue was made anew");
     }
-    snapshots.noting(Noting {
+    Noting {
         catalogue: Arc::new(catalogue),
         clock: Arc::clone(&env.clock),
-    })
+    }
 }
 
 /// A group whose log was purged beyond what its snapshots hold.
