@@ -19,6 +19,7 @@ mod feed;
 mod follower;
 mod listing;
 pub(crate) mod message;
+mod needed;
 mod upper;
 
 pub use feed::Feed;

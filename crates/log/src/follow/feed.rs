@@ -153,6 +153,26 @@ impl Feed {
         (next <= self.end()).then(|| self.entries.range(skip..).map(|entry| &entry.changes))
     }
 
+    /// Takes out the oldest entries before number `before`, until they have `bytes`. Drop them where nobody waits for the feed.
+    pub(super) fn take_oldest(&mut self, before: u64, bytes: usize) -> Vec<Arc<Changes>> {
+        let (mut taken, had) = (Vec::new(), self.bytes);
+        while self.begin < before && had - self.bytes < bytes {
+            let Some(oldest) = self.pop() else { break };
+            taken.push(oldest);
+        }
+        if self.entries.is_empty() {
+            self.entries.shrink_to_fit();
+        }
+        taken
+    }
+
+    fn pop(&mut self) -> Option<Arc<Changes>> {
+        let oldest = self.entries.pop_front()?;
+        self.bytes -= oldest.bytes;
+        self.begin += 1;
+        Some(oldest.changes)
+    }
+
     fn push(&mut self, changes: Changes) {
         let bytes = changes.list.iter().map(change_bytes).sum();
         self.bytes += bytes;
@@ -163,13 +183,8 @@ impl Feed {
         while self.entries.len() > self.bounds.entries
             || (self.bytes > self.bounds.bytes && self.entries.len() > 1)
         {
-            let oldest = self
-                .entries
-                .pop_front()
-                .expect("there are more than the bound");
-            prefetch_counts(&oldest.changes);
-            self.bytes -= oldest.bytes;
-            self.begin += 1;
+            let oldest = self.pop().expect("there are more than the bound");
+            prefetch_counts(&oldest);
         }
     }
 }

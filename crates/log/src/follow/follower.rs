@@ -16,8 +16,12 @@ use halley_env::{BoxFuture, Clock};
 use halley_shard::{Command, Interest, Reply, Revision, Time};
 use tokio::sync::Notify;
 
-use super::{Down, Feed, Poll, Upper, listing::Listings};
-use crate::{FollowEnd, Following, LogError, ReadAnswer, ReadQuery};
+use super::{
+    Down, Feed, Poll, Upper,
+    listing::Listings,
+    needed::{Needed, Place},
+};
+use crate::{FollowEnd, Following, LogError, ReadAnswer, ReadQuery, limits};
 
 /// A [`Feed`] with everybody who waits for it.
 #[derive(Debug)]
@@ -34,6 +38,7 @@ pub struct Source {
 #[derive(Debug)]
 struct State {
     feed: Feed,
+    needed: Needed,
     closed: bool,
 }
 
@@ -43,6 +48,7 @@ impl Source {
     pub fn new(feed: Feed) -> Arc<Self> {
         let state = Mutex::new(State {
             feed,
+            needed: Needed::default(),
             closed: false,
         });
         Arc::new(Self {
@@ -126,6 +132,18 @@ impl Source {
         changed
     }
 
+    /// Lets go of some changes that every follower has had, and that are older than [`limits::FEED_TOLD_KEPT`]. To be called
+    /// regularly, with `now` of a monotonic clock: a quiet shard would else keep the events of its last rush, also those that it
+    /// retains no more.
+    pub fn forget_told(&self, now: Duration) {
+        let mut state = self.state();
+        let end = state.feed.end();
+        let needed = state.needed.first(now, end);
+        let told = state.feed.take_oldest(needed, limits::FEED_FORGET_BYTES);
+        drop(state);
+        drop(told);
+    }
+
     /// Ends every following and refuses commands from now on.
     pub fn close(&self) {
         self.state().closed = true;
@@ -186,10 +204,14 @@ impl Source {
     /// Follows it from now on.
     #[must_use]
     pub fn follow(self: &Arc<Self>, clock: Arc<dyn Clock>) -> Box<dyn Following> {
-        let upper = self.with(Upper::new);
+        let mut state = self.state();
+        let upper = Upper::new(&state.feed);
+        let place = state.needed.follow(upper.place());
+        drop(state);
         Box::new(LocalFollowing {
             source: Arc::clone(self),
             upper,
+            place,
             clock,
             reads: false,
         })
@@ -216,6 +238,7 @@ impl Drop for Expected<'_> {
 struct LocalFollowing {
     source: Arc<Source>,
     upper: Upper,
+    place: Place,
     clock: Arc<dyn Clock>,
     /// It counts among the readers.
     reads: bool,
@@ -240,7 +263,9 @@ impl LocalFollowing {
         if state.closed {
             return Err(FollowEnd::Lost("the log was closed".into()));
         }
-        self.upper.poll_unsettled(&state.feed, now)
+        let poll = self.upper.poll_unsettled(&state.feed, now);
+        self.place.set(self.upper.place());
+        poll
     }
 }
 
@@ -304,9 +329,13 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
-    use crate::limits::PROGRESS_LATE_MAX;
+    use crate::limits::{FEED_FORGET_BYTES, FEED_TOLD_KEPT, PROGRESS_LATE_MAX};
 
     fn publish(sequence: u64) -> Command {
+        publish_bytes(sequence, 0)
+    }
+
+    fn publish_bytes(sequence: u64, bytes: usize) -> Command {
         let stamp = Stamp {
             producer: ProducerId([1; 16]),
             sequence,
@@ -315,13 +344,58 @@ mod tests {
         };
         let publication = Publication {
             channel: ChannelName::parse("/a").expect("a name"),
-            content: Content::default(),
+            content: Content {
+                data: vec![b'x'; bytes].into(),
+                ..Content::default()
+            },
             key: None,
         };
         Command::Publish {
             stamp,
             publications: vec![publication],
         }
+    }
+
+    /// How many entries its feed keeps after a look at `now`.
+    fn kept_at(source: &Source, now: Duration) -> usize {
+        source.forget_told(now);
+        let kept = |feed: &Feed| (0..).find_map(|next| Some(feed.since(next)?.count()));
+        source.with(kept).expect("its end is kept")
+    }
+
+    #[test]
+    fn old_changes_go_in_steps_and_new_ones_stay() {
+        let source = Source::new(Feed::new(Shard::new(Settings::default())));
+        for sequence in 1..=12 {
+            source.apply(Time::new(1), publish_bytes(sequence, FEED_FORGET_BYTES / 8));
+        }
+        let (first, moment) = (FEED_TOLD_KEPT * 100, Duration::from_millis(1));
+        assert_eq!(kept_at(&source, first), 12);
+        source.apply(Time::new(1), publish(13));
+        assert_eq!(kept_at(&source, first + FEED_TOLD_KEPT - moment), 13);
+        assert_eq!(kept_at(&source, first + FEED_TOLD_KEPT), 5);
+        assert_eq!(kept_at(&source, first + FEED_TOLD_KEPT + moment), 1);
+        assert_eq!(kept_at(&source, first + FEED_TOLD_KEPT * 2 - moment), 1);
+        assert_eq!(kept_at(&source, first + FEED_TOLD_KEPT * 2), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn changes_stay_until_every_follower_has_had_them_or_has_gone() {
+        let source = Source::new(Feed::new(Shard::new(Settings::default())));
+        let follow = || source.follow(Arc::new(SystemClock::new()));
+        let mut slow = follow();
+        source.apply(Time::new(1), publish(1));
+        let stopped = follow();
+        source.apply(Time::new(1), publish(2));
+        let mut late = follow();
+        let long = Duration::from_secs(3_600);
+        assert_eq!(kept_at(&source, long), 2);
+        assert_eq!(kept_at(&source, long * 2), 2);
+        slow.next().await.expect("it has its place");
+        assert_eq!(kept_at(&source, long * 2), 1);
+        drop(stopped);
+        assert_eq!(kept_at(&source, long * 2), 0);
+        late.next().await.expect("it has its place");
     }
 
     #[tokio::test(start_paused = true)]

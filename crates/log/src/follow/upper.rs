@@ -196,6 +196,11 @@ impl Upper {
         }
     }
 
+    /// Number of the first entry of the feed that it still needs.
+    pub(super) fn place(&self) -> u64 {
+        self.next
+    }
+
     /// Whether it has any interest.
     pub(super) fn wants_something(&self) -> bool {
         !self.held.is_empty() || self.owes()

@@ -44,6 +44,9 @@ impl Node {
                 }
             }
             let now = clock.monotonic();
+            for shard in self.shards() {
+                shard.source.forget_told(now);
+            }
             if self.is_calm() || now >= ticked + limits::TICK_EVERY {
                 ticked = now;
                 for shard in self.shards().iter().filter(|shard| shard.group.leads()) {

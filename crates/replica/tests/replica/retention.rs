@@ -1,6 +1,9 @@
 //! Events stay for as long as the settings say: from a cluster's first moment on, and under a leader whose clock is late.
 
-use std::{sync::atomic::Ordering, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use halley_log::follow::Down;
 use halley_shard::{
@@ -63,6 +66,31 @@ async fn lead_with_a_late_clock(count: usize, one_is_silent: bool) {
     set_right(late);
     sleep(Duration::from_secs(5)).await;
     assert_eq!(events(&cluster, late, WITHIN).await, 1, "of {count}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_event_that_has_expired_leaves_the_memory_of_a_quiet_replica() {
+    let mut cluster = Cluster::new(3, 3);
+    cluster.shards = 1;
+    cluster.settings.retention.age_max_ms = Some(2_000);
+    cluster.start_all().await;
+    cluster.served(0).await;
+    cluster.publish(0, 10).await;
+    let mut following = cluster.log(0).follow(ShardId::new(0));
+    let channel = Interest::Channel(ChannelName::parse("/a").expect("a name"));
+    following.interest(vec![channel], Vec::new());
+    let event_of = |down| match down {
+        Down::Window { events, .. } => events.first().map(Arc::downgrade),
+        Down::Held { .. } | Down::Changes(_) | Down::Progress(_) => None,
+    };
+    let told = following.next().await.expect("it keeps up");
+    let event = told.into_iter().find_map(event_of).expect("its window");
+    assert!(event.strong_count() > 0);
+
+    let reading = async { while following.next().await.is_ok() {} };
+    let reading = timeout(WITHIN / 2, reading).await;
+    reading.expect_err("its following goes on");
+    assert_eq!(event.strong_count(), 0);
 }
 
 #[tokio::test(start_paused = true)]
