@@ -4,7 +4,7 @@
 //! majority has it on its disk. Three nodes, their disk and all publishers share this one machine. Where they store is
 //! `HALLEY_BENCH_DIR`, else the system's temporary directory, which must not be in memory; `HALLEY_BENCH_SECONDS` is
 //! how long a row takes (4). A table alone: its name as an argument, `throughput`, `shards`, `ways`, `latency`, `failover`,
-//! `recovery` or `idle`.
+//! `recovery`, `idle` or `memory`.
 #![allow(
     clippy::disallowed_methods,
     clippy::print_stdout,
@@ -44,6 +44,7 @@ const TABLES: &[(&str, Table)] = &[
     ("failover", faults::run),
     ("recovery", quiet::recovery),
     ("idle", quiet::idle),
+    ("memory", quiet::memory),
 ];
 
 /// What all tables share.

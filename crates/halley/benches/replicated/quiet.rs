@@ -7,10 +7,17 @@ use std::{
 
 use halley_client::{Client, ClientConfig, Publish};
 use halley_env::Env;
+use halley_load::Process;
 
-use crate::{Bench, SHARDS, support::Dev};
+use crate::{
+    Bench, SHARDS,
+    load::{self, By, Shape},
+    support::{self, Dev},
+};
 
 const IDLE: Duration = Duration::from_secs(10);
+/// How long nodes are left alone before their memory is read.
+const SETTLING: Duration = Duration::from_secs(30);
 /// Mebibytes published before a start.
 const WRITTEN: [usize; 4] = [0, 16, 64, 256];
 /// Bytes of an event of those.
@@ -43,6 +50,38 @@ pub(crate) fn idle(bench: &Bench) {
             spent / IDLE.as_secs_f64() * 100.0
         );
     }
+}
+
+/// Resident memory of three nodes with nobody there: at first, after a restart, and after a rush of events that have expired.
+pub(crate) fn memory(bench: &Bench) {
+    let data = bench.root.join("memory");
+    let more = ["--no-stocks", "--data", data.to_str().expect("text")];
+    let age = [("HALLEY_RETENTION_AGE_MAX_SECONDS", "2")];
+    let start = || Dev::start_with(&support::measured(), (3, 0), &more, &age);
+    let print = |dev: &Dev, when: &str| {
+        std::thread::sleep(SETTLING);
+        print!("  {when:<24}");
+        for node in &dev.nodes {
+            let memory = Process { pid: node.pid }.memory().expect("the node runs");
+            print!("{:>7.1}", memory.resident as f64 / 1e6);
+        }
+        println!();
+    };
+    println!("MB of each idle replica, {} s later", SETTLING.as_secs());
+    print(&start(), "first start");
+    let dev = start();
+    print(&dev, "restart");
+    let shape = Shape {
+        publishers: 16,
+        in_flight: 64,
+        channels: 1_000,
+        by: By::Streams,
+    };
+    let time = Duration::from_secs(bench.seconds);
+    load::rate(&dev, shape, &bench.runtime, time);
+    print(&dev, "a rush of 16 x 64");
+    drop(dev);
+    print(&start(), "restart after the rush");
 }
 
 /// Time from the start of a cluster of one until it is ready, by what was written before.
