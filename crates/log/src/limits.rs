@@ -6,10 +6,8 @@ use std::time::Duration;
 pub const FEED_ENTRIES_MAX: usize = 65_536;
 /// Bytes of changes of a shard kept for followers, as retention counts events.
 pub const FEED_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// How long a change that every follower has had is kept at least, for the next page of a listing; twice this at most.
-pub const FEED_TOLD_KEPT: Duration = Duration::from_secs(5);
-/// Bytes of such changes that are let go in one step, so that others on its thread hardly wait.
-pub const FEED_FORGET_BYTES: usize = 2 * 1024 * 1024;
+/// Age from which a change that every follower has had may go. Until then it spares the next page of a listing a look at all channels.
+pub(crate) const FEED_TOLD_KEPT: Duration = Duration::from_secs(5);
 /// Bytes of publishes that wait for a leader, on an edge or for one shard of a replica: more than the next leader takes at once.
 pub const LEADERLESS_BYTES_MAX: u64 = 32 * 1024 * 1024;
 /// Bytes after which one batch of a following ends; it has at least one message, which may be larger.

@@ -3,7 +3,7 @@
 //! Invariant: the changes kept are the newest, without a hole, and end at the state's head; they are
 //! numbered from the feed's beginning on, so that a follower's place is one number.
 
-use std::{collections::VecDeque, hint::black_box, sync::Arc};
+use std::{collections::VecDeque, hint::black_box, ops::Range, sync::Arc};
 
 use halley_shard::{Change, Changes, Command, Reply, Revision, Shard, Time, codec::Part};
 
@@ -147,6 +147,11 @@ impl Feed {
         self.begin + kept
     }
 
+    /// The numbers of the entries that it keeps.
+    pub(super) fn kept(&self) -> Range<u64> {
+        self.begin..self.end()
+    }
+
     /// The entries from number `next` on, oldest first; `None` when that one is not kept any more.
     pub(crate) fn since(&self, next: u64) -> Option<impl Iterator<Item = &Arc<Changes>>> {
         let skip = usize::try_from(next.checked_sub(self.begin)?).ok()?;
@@ -160,8 +165,8 @@ impl Feed {
             let Some(oldest) = self.pop() else { break };
             taken.push(oldest);
         }
-        if self.entries.is_empty() {
-            self.entries.shrink_to_fit();
+        if self.entries.len() < self.entries.capacity() / 8 {
+            self.entries.shrink_to(2 * self.entries.len());
         }
         taken
     }

@@ -21,7 +21,7 @@ use super::{
     listing::Listings,
     needed::{Needed, Place},
 };
-use crate::{FollowEnd, Following, LogError, ReadAnswer, ReadQuery, limits};
+use crate::{FollowEnd, Following, LogError, ReadAnswer, ReadQuery};
 
 /// A [`Feed`] with everybody who waits for it.
 #[derive(Debug)]
@@ -132,14 +132,13 @@ impl Source {
         changed
     }
 
-    /// Lets go of some changes that every follower has had, and that are older than [`limits::FEED_TOLD_KEPT`]. To be called
-    /// regularly, with `now` of a monotonic clock: a quiet shard would else keep the events of its last rush, also those that it
-    /// retains no more.
-    pub fn forget_told(&self, now: Duration) {
+    /// Lets go of about `bytes` of changes that are some seconds old, and that every follower has had. To be called regularly,
+    /// with `now` of a monotonic clock: a quiet shard would else keep the events of its last rush, also those that it retains no more.
+    pub fn forget_told(&self, now: Duration, bytes: usize) {
         let mut state = self.state();
-        let end = state.feed.end();
-        let needed = state.needed.first(now, end);
-        let told = state.feed.take_oldest(needed, limits::FEED_FORGET_BYTES);
+        let kept = state.feed.kept();
+        let needed = state.needed.first(now, kept);
+        let told = state.feed.take_oldest(needed, bytes);
         drop(state);
         drop(told);
     }
@@ -329,7 +328,10 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
-    use crate::limits::{FEED_FORGET_BYTES, FEED_TOLD_KEPT, PROGRESS_LATE_MAX};
+    use crate::limits::{FEED_TOLD_KEPT, PROGRESS_LATE_MAX};
+
+    /// Bytes that go at one look.
+    const STEP: usize = 80_000;
 
     fn publish(sequence: u64) -> Command {
         publish_bytes(sequence, 0)
@@ -358,16 +360,15 @@ mod tests {
 
     /// How many entries its feed keeps after a look at `now`.
     fn kept_at(source: &Source, now: Duration) -> usize {
-        source.forget_told(now);
-        let kept = |feed: &Feed| (0..).find_map(|next| Some(feed.since(next)?.count()));
-        source.with(kept).expect("its end is kept")
+        source.forget_told(now, STEP);
+        source.with(Feed::kept).count()
     }
 
     #[test]
     fn old_changes_go_in_steps_and_new_ones_stay() {
         let source = Source::new(Feed::new(Shard::new(Settings::default())));
         for sequence in 1..=12 {
-            source.apply(Time::new(1), publish_bytes(sequence, FEED_FORGET_BYTES / 8));
+            source.apply(Time::new(1), publish_bytes(sequence, STEP / 8));
         }
         let (first, moment) = (FEED_TOLD_KEPT * 100, Duration::from_millis(1));
         assert_eq!(kept_at(&source, first), 12);
@@ -396,6 +397,18 @@ mod tests {
         drop(stopped);
         assert_eq!(kept_at(&source, long * 2), 0);
         late.next().await.expect("it has its place");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nothing_stays_for_a_follower_that_is_behind_already() {
+        let source = Source::new(Feed::new(Shard::new(Settings::default())).keeping(2));
+        let mut stopped = source.follow(Arc::new(SystemClock::new()));
+        for sequence in 1..=3 {
+            source.apply(Time::new(1), publish(sequence));
+        }
+        assert_eq!(kept_at(&source, FEED_TOLD_KEPT), 2);
+        assert_eq!(kept_at(&source, FEED_TOLD_KEPT * 2), 0);
+        assert_eq!(stopped.next().await, Err(FollowEnd::Behind));
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,8 +1,9 @@
 //! Which entries of a feed somebody may still ask for.
 //!
-//! Invariant: an entry that a follower has not had is needed, however old it is.
+//! Invariant: an entry that a follower has not had is needed, however old it is, unless that follower has fallen off the feed.
 
 use std::{
+    ops::Range,
     sync::{
         Arc, Weak,
         atomic::{AtomicU64, Ordering},
@@ -42,15 +43,16 @@ impl Needed {
         Place(place)
     }
 
-    /// Number of the first entry that is needed at `now`, when the feed ends at `end`.
-    pub(super) fn first(&mut self, now: Duration, end: u64) -> u64 {
+    /// Number of the first entry that is needed at `now`, of a feed with the entries `kept`.
+    pub(super) fn first(&mut self, now: Duration, kept: Range<u64>) -> u64 {
         if now >= self.noted_at + FEED_TOLD_KEPT {
             self.old_end = self.noted_end;
-            (self.noted_end, self.noted_at) = (end, now);
+            (self.noted_end, self.noted_at) = (kept.end, now);
         }
         let places = self.places.iter().filter_map(Weak::upgrade);
         places
             .map(|place| place.load(Ordering::Relaxed))
+            .filter(|place| *place >= kept.start)
             .fold(self.old_end, u64::min)
     }
 }

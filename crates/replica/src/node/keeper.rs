@@ -45,7 +45,8 @@ impl Node {
             }
             let now = clock.monotonic();
             for shard in self.shards() {
-                shard.source.forget_told(now);
+                let share = limits::FORGET_BYTES / self.shards().len();
+                shard.source.forget_told(now, share);
             }
             if self.is_calm() || now >= ticked + limits::TICK_EVERY {
                 ticked = now;
