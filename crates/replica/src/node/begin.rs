@@ -10,7 +10,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use halley_env::{Disk, Env, is_full};
+use halley_env::{Disk, Env, Space, is_full};
 use halley_log::Cluster;
 use halley_shard::{ClusterId, Revision};
 use halley_store::{
@@ -153,18 +153,21 @@ fn try_open(
         ..identity
     };
     identity.save(disk.as_ref(), directory)?;
-    // Before the log is read: sled allocates 27 MB of zeros and hardly uses them. They take no memory, unless the allocator has
-    // to clear pages for them that were in use before.
-    let noting = config.catalogue.then(|| catalogue(directory, env));
+    // sled allocates 27 MB of zeros and hardly uses them. They take no memory, unless the allocator has to clear pages for them
+    // that were used before, as they are by reading the log. But where room is short the log comes first: it frees its spare segment.
+    let has_room = |space: Space| space.available >= config.keeping.segment_bytes;
+    let is_early = config.catalogue && disk.space(directory).is_ok_and(has_room);
+    let early = is_early.then(|| catalogue(directory, env));
     let wal = match open_log(config, env, disk, fatal, log) {
         Ok(wal) => wal,
         Err(error @ OpenError::Corrupt { .. }) => return Ok(Err(error.to_string())),
         Err(OpenError::Io(error)) => return Err(error.into()),
     };
     let snapshots = Snapshots::open(Arc::clone(disk), directory.join("snapshots"))?;
-    let snapshots = match noting {
-        Some(noting) => snapshots.noting(noting),
-        None => snapshots,
+    let snapshots = if config.catalogue {
+        snapshots.noting(early.unwrap_or_else(|| catalogue(directory, env)))
+    } else {
+        snapshots
     };
     if let Some(group) = hole(&wal, &snapshots) {
         return Ok(Err(format!(

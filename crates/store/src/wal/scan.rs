@@ -1,5 +1,5 @@
-//! A segment's file, read a piece at a time: a start holds one piece or one frame in memory, not the segment. The allocator would
-//! put small things that last into the pages of a whole one, and could never give those back.
+//! A segment's file, read a piece or a frame at a time. A whole one in memory would leave its pages to small things that last,
+//! and the allocator could never give those back.
 //!
 //! Invariant: the bytes of a frame that are given out are those whose checksums were tested, never a second reading of them.
 
