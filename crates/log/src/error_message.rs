@@ -23,6 +23,8 @@ impl LogError {
     pub const UNSENT: &'static str = "milliseconds in the queue to the upstream";
     /// What is full where no more publishes may wait for a leader. Other nodes are not told so: they may find one elsewhere.
     pub const LEADERLESS: &'static str = "bytes that wait for a leader";
+    /// What is full where a stream's publish has spent its time behind earlier ones. Only its client is told so.
+    pub const HELD_BACK: &'static str = "milliseconds behind earlier publishes of its stream";
 
     /// Whether there was no room for what is on its way to a shard; there is some as soon as others are answered.
     #[must_use]
@@ -33,7 +35,7 @@ impl LogError {
         };
         matches!(
             what,
-            "proposals" | "requests in flight" | Self::UNSENT | Self::LEADERLESS
+            "proposals" | "requests in flight" | Self::UNSENT | Self::LEADERLESS | Self::HELD_BACK
         )
     }
 

@@ -456,7 +456,7 @@ impl Queue {
             // The one that it missed may have been stored since.
             let refused =
                 refused.filter(|it| !matches!(refused_for_now(it), Some(ForNow::OutOfSequence)));
-            let error = refused.unwrap_or_else(|| self.no_room().into());
+            let error = refused.unwrap_or_else(|| self.held_back(ends).into());
             self.entry(place).state = State::Back(order, Err(error));
         }
         None
@@ -511,11 +511,16 @@ impl Queue {
         self.on_their_way.push(Box::pin(unconstrained(sending)));
     }
 
-    fn no_room(&self) -> LogError {
+    /// Why one that had to be answered at `ends` has not been handed on.
+    fn held_back(&self, ends: Option<Duration>) -> LogError {
+        let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let now = self.broker.env.clock.monotonic();
+        let late = ends.map_or(Duration::ZERO, |ends| now.saturating_sub(ends));
+        let deadline = self.broker.config.deadline;
         LogError::Overloaded {
-            what: "requests in flight",
-            value: self.entries.len() as u64,
-            limit: limits::STREAM_IN_FLIGHT_MAX as u64,
+            what: LogError::HELD_BACK,
+            value: ms(deadline + late),
+            limit: ms(deadline),
         }
     }
 }

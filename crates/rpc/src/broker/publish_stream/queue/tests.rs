@@ -238,7 +238,19 @@ async fn one_that_is_late_behind_a_slow_one_is_told_of_overload() {
     let closed = node.log.gate.write().await;
     let _slow = tokio::time::timeout(node.broker.config.deadline, queue.next()).await;
     drop(closed);
-    assert_eq!(answers(queue).await, [Ok(2), Err("overloaded")]);
+    let mut answers = Vec::new();
+    while !queue.is_empty() {
+        answers.extend(queue.next().await.into_iter().map(|it| it.answer));
+    }
+    let [Ok((stored, _)), Err(refused)] = &answers[..] else {
+        panic!("{answers:?}");
+    };
+    assert_eq!(stored.offset.get(), 2);
+    assert_eq!(refused.code.as_str(), "overloaded");
+    assert_eq!(
+        refused.detail,
+        "milliseconds behind earlier publishes of its stream: 30000 of 30000 in use"
+    );
 }
 
 /// None is stored twice, and all are stored in order up to the first whose answer was lost.
