@@ -158,8 +158,9 @@ impl Feed {
         (next <= self.end()).then(|| self.entries.range(skip..).map(|entry| &entry.changes))
     }
 
-    /// Takes out the oldest entries before number `before`, until they have `bytes`. Drop them where nobody waits for the feed.
-    pub(super) fn take_oldest(&mut self, before: u64, bytes: usize) -> Vec<Arc<Changes>> {
+    /// Takes out the oldest entries before number `before`, until they have `bytes`; with them, how many they have. Drop them where
+    /// nobody waits for the feed.
+    pub(super) fn take_oldest(&mut self, before: u64, bytes: usize) -> (Vec<Arc<Changes>>, usize) {
         let (mut taken, had) = (Vec::new(), self.bytes);
         while self.begin < before && had - self.bytes < bytes {
             let Some(oldest) = self.pop() else { break };
@@ -168,7 +169,7 @@ impl Feed {
         if self.entries.len() < self.entries.capacity() / 8 {
             self.entries.shrink_to(2 * self.entries.len());
         }
-        taken
+        (taken, had - self.bytes)
     }
 
     fn pop(&mut self) -> Option<Arc<Changes>> {

@@ -132,15 +132,17 @@ impl Source {
         changed
     }
 
-    /// Lets go of about `bytes` of changes that are some seconds old, and that every follower has had. To be called regularly,
-    /// with `now` of a monotonic clock: a quiet shard would else keep the events of its last rush, also those that it retains no more.
-    pub fn forget_told(&self, now: Duration, bytes: usize) {
+    /// Lets go of about `bytes` of changes that are some seconds old, and that every follower has had; gives how many bytes went.
+    /// To be called regularly, with `now` of a monotonic clock: a quiet shard would else keep the events of its last rush, also
+    /// those that it retains no more.
+    pub fn forget_told(&self, now: Duration, bytes: usize) -> usize {
         let mut state = self.state();
         let kept = state.feed.kept();
         let needed = state.needed.first(now, kept);
-        let told = state.feed.take_oldest(needed, bytes);
+        let (told, bytes) = state.feed.take_oldest(needed, bytes);
         drop(state);
         drop(told);
+        bytes
     }
 
     /// Ends every following and refuses commands from now on.
@@ -374,7 +376,10 @@ mod tests {
         assert_eq!(kept_at(&source, first), 12);
         source.apply(Time::new(1), publish(13));
         assert_eq!(kept_at(&source, first + FEED_TOLD_KEPT - moment), 13);
-        assert_eq!(kept_at(&source, first + FEED_TOLD_KEPT), 5);
+        assert_eq!(source.forget_told(first + FEED_TOLD_KEPT, 0), 0);
+        let gone = source.forget_told(first + FEED_TOLD_KEPT, STEP);
+        assert!((STEP..STEP + STEP / 8).contains(&gone), "{gone}");
+        assert_eq!(source.with(Feed::kept), 8..13);
         assert_eq!(kept_at(&source, first + FEED_TOLD_KEPT + moment), 1);
         assert_eq!(kept_at(&source, first + FEED_TOLD_KEPT * 2 - moment), 1);
         assert_eq!(kept_at(&source, first + FEED_TOLD_KEPT * 2), 0);

@@ -44,9 +44,9 @@ impl Node {
                 }
             }
             let now = clock.monotonic();
+            let mut left = limits::FORGET_BYTES;
             for shard in self.shards() {
-                let share = limits::FORGET_BYTES / self.shards().len();
-                shard.source.forget_told(now, share);
+                left = left.saturating_sub(shard.source.forget_told(now, left));
             }
             if self.is_calm() || now >= ticked + limits::TICK_EVERY {
                 ticked = now;
