@@ -157,7 +157,9 @@ fn try_open(
     // that were used before, as they are by reading the log. But where room is short the log comes first: it frees its spare segment.
     let has_room = |space: Space| space.available >= config.keeping.segment_bytes;
     let is_early = config.catalogue && disk.space(directory).is_ok_and(has_room);
-    let early = is_early.then(|| catalogue(directory, env));
+    let early = is_early.then(|| catalogue(directory));
+    // A quota does not show in the room that is left.
+    let early = early.filter(|(_, rebuilt)| *rebuilt != Rebuilt::InMemory);
     let wal = match open_log(config, env, disk, fatal, log) {
         Ok(wal) => wal,
         Err(error @ OpenError::Corrupt { .. }) => return Ok(Err(error.to_string())),
@@ -165,7 +167,7 @@ fn try_open(
     };
     let snapshots = Snapshots::open(Arc::clone(disk), directory.join("snapshots"))?;
     let snapshots = if config.catalogue {
-        snapshots.noting(early.unwrap_or_else(|| catalogue(directory, env)))
+        snapshots.noting(noting(early.unwrap_or_else(|| catalogue(directory)), env))
     } else {
         snapshots
     };
@@ -227,8 +229,11 @@ fn new_id(config: &ReplicaConfig, env: &Env) -> NodeId {
 }
 
 /// The catalogue for snapshots to note in, which is made anew when it does not open.
-fn catalogue(directory: &Path, env: &Env) -> Noting {
-    let (catalogue, rebuilt) = Catalogue::open(&directory.join("catalogue"));
+fn catalogue(directory: &Path) -> (Catalogue, Rebuilt) {
+    Catalogue::open(&directory.join("catalogue"))
+}
+
+fn noting((catalogue, rebuilt): (Catalogue, Rebuilt), env: &Env) -> Noting {
     if rebuilt != Rebuilt::No {
         tracing::warn!(?rebuilt, "the catalogue was made anew");
     }

@@ -1,7 +1,7 @@
 //! The sled database behind the catalogue.
 //!
 //! Invariant: no panic of sled leaves this file, and a database that once ended a process while it was opened is
-//! not opened again.
+//! not opened again. One that only lacks room stays where it is.
 
 use std::{
     cell::Cell,
@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use halley_env::{Disk, DiskFile, DiskLock, SystemDisk};
+use halley_env::{Disk, DiskFile, DiskLock, SystemDisk, is_full};
 
 use super::{Noted, Rebuilt};
 use crate::{GroupId, record::directory};
@@ -48,6 +48,30 @@ struct Open {
 pub(super) struct Found {
     pub(super) snapshots: Vec<Noted>,
     pub(super) counters: BTreeMap<String, u64>,
+}
+
+/// Why a database did not open.
+#[derive(Debug)]
+struct NotOpened {
+    told: String,
+    /// The disk is full, which says nothing about the database.
+    lacks_room: bool,
+}
+
+impl From<String> for NotOpened {
+    fn from(told: String) -> Self {
+        let lacks_room = false;
+        Self { told, lacks_room }
+    }
+}
+
+impl From<sled::Error> for NotOpened {
+    fn from(error: sled::Error) -> Self {
+        Self {
+            told: error.to_string(),
+            lacks_room: matches!(&error, sled::Error::Io(error) if is_full(error)),
+        }
+    }
 }
 
 thread_local! {
@@ -110,16 +134,17 @@ fn try_open(directory: &Path) -> Result<(Database, Found, Rebuilt), String> {
         mark.read_at(&mut was, 0).map_err(told)?;
     }
     let first = if was[0] == OPENING {
-        Err("the process ended while opening it".to_owned())
+        Err("the process ended while opening it".to_owned().into())
     } else {
         open_marked(directory, &*mark)
     };
     let (open, found, rebuilt) = match first {
         Ok((open, found)) => (open, found, Rebuilt::No),
-        Err(error) => {
+        Err(error) if error.lacks_room => return Err(error.told),
+        Err(NotOpened { told: error, .. }) => {
             tracing::warn!(error, "the catalogue's database does not open");
             let aside = set_aside(directory).map_err(told)?;
-            let (open, found) = open_marked(directory, &*mark)?;
+            let (open, found) = open_marked(directory, &*mark).map_err(|error| error.told)?;
             (open, found, Rebuilt::SetAside(aside))
         }
     };
@@ -131,18 +156,20 @@ fn try_open(directory: &Path) -> Result<(Database, Found, Rebuilt), String> {
 }
 
 /// Opens it under a mark that is seen later if opening ends the process.
-fn open_marked(directory: &Path, mark: &dyn DiskFile) -> Result<(Open, Found), String> {
-    let told = |error: io::Error| error.to_string();
-    mark.write_at(&[OPENING], 0).map_err(told)?;
-    let opened = guarded(|| Open::new(directory).map_err(|error| error.to_string()));
-    let read = opened.and_then(|open| match guarded(|| open.try_out()) {
+fn open_marked(directory: &Path, mark: &dyn DiskFile) -> Result<(Open, Found), NotOpened> {
+    fn tried<T>(work: impl FnOnce() -> sled::Result<T>) -> Result<T, NotOpened> {
+        Ok(guarded(|| Ok(work()))??)
+    }
+    mark.write_at(&[OPENING], 0).map_err(sled::Error::Io)?;
+    let opened = tried(|| Open::new(directory));
+    let read = opened.and_then(|open| match tried(|| open.try_out()) {
         Ok(found) => Ok((open, found)),
         Err(error) => {
             close(open);
             Err(error)
         }
     });
-    mark.write_at(&[AT_REST], 0).map_err(told)?;
+    mark.write_at(&[AT_REST], 0).map_err(sled::Error::Io)?;
     read
 }
 
@@ -184,15 +211,13 @@ impl Open {
     }
 
     /// Reads everything and writes something, so that damage shows now and not later.
-    fn try_out(&self) -> Result<Found, String> {
-        let tried = self.read().and_then(|mut found| {
-            let starts = found.starts();
-            self.counters.insert(STARTS, &starts.to_le_bytes())?;
-            self.database.flush()?;
-            found.counters.insert(STARTS.to_owned(), starts);
-            Ok(found)
-        });
-        tried.map_err(|error| error.to_string())
+    fn try_out(&self) -> sled::Result<Found> {
+        let mut found = self.read()?;
+        let starts = found.starts();
+        self.counters.insert(STARTS, &starts.to_le_bytes())?;
+        self.database.flush()?;
+        found.counters.insert(STARTS.to_owned(), starts);
+        Ok(found)
     }
 
     /// Everything; an entry that is not one of ours is passed over.

@@ -199,6 +199,22 @@ fn one_that_ended_a_process_is_not_opened_again() {
     assert_eq!(Catalogue::open(&directory).1, Rebuilt::No);
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn one_that_lacks_room_is_whole_when_there_is_room_again() {
+    let scratch = Scratch::new("full");
+    fill(&Catalogue::open(&scratch.database()).0);
+    // sled writes its settings again where it finds none.
+    let settings = scratch.database().join("conf");
+    fs::remove_file(&settings).expect("is there");
+    std::os::unix::fs::symlink("/dev/full", &settings).expect("a link");
+    assert_eq!(Catalogue::open(&scratch.database()).1, Rebuilt::InMemory);
+    fs::remove_file(&settings).expect("was not moved");
+    let (catalogue, rebuilt) = Catalogue::open(&scratch.database());
+    assert_eq!(rebuilt, Rebuilt::No);
+    assert_eq!(catalogue.counter("publishes"), 42);
+}
+
 #[test]
 fn where_nothing_can_be_written_it_is_kept_in_memory() {
     let scratch = Scratch::new("nowhere");
