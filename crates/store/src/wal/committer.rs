@@ -23,8 +23,8 @@ use super::{
 
 /// A batch is not made longer than this, in bytes, unless a single change is.
 const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// A buffer longer than this is given back after use, in bytes.
-const BUFFER_KEPT_MAX: usize = 2 * BATCH_BYTES_MAX;
+/// A buffer longer than this is given back when nobody waits any more, in bytes.
+const BUFFER_KEPT_MAX: usize = 1024 * 1024;
 /// So many full segments stay in the system's memory, for followers that lag. Older ones are read at a start, or never.
 const CACHED_SEGMENTS: u64 = 2;
 
@@ -105,6 +105,9 @@ impl Committer {
                 self.shared.end();
                 self.keeper = None;
             }
+        }
+        if self.batch.buffer.capacity() > BUFFER_KEPT_MAX {
+            self.batch.buffer = Vec::new();
         }
     }
 
@@ -295,9 +298,6 @@ impl Batch {
 
     /// Makes the buffer ready for a frame.
     fn reset(&mut self) {
-        if self.buffer.capacity() > BUFFER_KEPT_MAX {
-            self.buffer = Vec::new();
-        }
         self.buffer.clear();
         self.buffer.resize(FRAME_HEAD, 0);
     }

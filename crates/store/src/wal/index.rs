@@ -85,6 +85,9 @@ pub(super) fn fit<T>(items: &mut VecDeque<T>, before: &Range<u64>, after: &Range
             .len()
             .min(usize::try_from(front).unwrap_or(usize::MAX)),
     );
+    if items.capacity() > 4 * items.len() {
+        items.shrink_to(2 * items.len());
+    }
 }
 
 /// A group on the disk.
