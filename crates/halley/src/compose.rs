@@ -207,7 +207,7 @@ async fn replica(
         reading,
         catalogue: true,
     };
-    let threads = Threads::for_replication().map_err(ComposeError::Threads)?;
+    let threads = Threads::for_replication(env).map_err(ComposeError::Threads)?;
     let (tls, env) = (tls.cloned(), threads.env(env));
     let started: Arc<OnceLock<Weak<Replica>>> = Arc::default();
     let known = Arc::clone(&started);

@@ -12,6 +12,8 @@ use tokio::{
     runtime::{Builder, EnterGuard, Handle, Runtime},
 };
 
+use crate::allocator;
+
 /// Cores of the machine for one thread of replication; there is one at least.
 const CORES_EACH: usize = 4;
 
@@ -37,8 +39,8 @@ impl Threads {
     ///
     /// # Errors
     /// What the operating system says.
-    pub(crate) fn for_replication() -> io::Result<Self> {
-        Self::start("replica", replication_threads(cores()))
+    pub(crate) fn for_replication(env: &Env) -> io::Result<Self> {
+        Self::start("replica", replication_threads(cores()), env)
     }
 
     /// Starts those of the gRPC listener.
@@ -46,19 +48,21 @@ impl Threads {
     /// # Errors
     /// What the operating system says.
     pub(crate) fn for_grpc(env: &Env) -> io::Result<Self> {
-        let threads = Self::start("grpc", grpc_threads(cores()))?;
+        let threads = Self::start("grpc", grpc_threads(cores()), env)?;
         let ticking = keep_a_timer(Arc::clone(&env.clock), ATTEMPT_MAX / 2);
         // It ends with the threads.
         threads.runtime().spawn(ticking);
         Ok(threads)
     }
 
-    fn start(name: &str, count: usize) -> io::Result<Self> {
+    fn start(name: &str, count: usize, env: &Env) -> io::Result<Self> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(count)
             .thread_name(name)
             .enable_all()
             .build()?;
+        // It ends with the threads.
+        runtime.spawn(allocator::collect_here(Arc::clone(&env.clock)));
         Ok(Self(Some(runtime)))
     }
 
@@ -156,7 +160,7 @@ mod tests {
 
     #[tokio::test]
     async fn its_tasks_run_there_wherever_they_are_started() {
-        let threads = Threads::for_replication().expect("a thread");
+        let threads = Threads::for_replication(&Env::system()).expect("a thread");
         let there = threads.run(async { Handle::current().id() }).await;
         assert_ne!(there, Handle::current().id());
         let (done, ran) = tokio::sync::oneshot::channel();
