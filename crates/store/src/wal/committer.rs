@@ -23,8 +23,10 @@ use super::{
 
 /// A batch is not made longer than this, in bytes, unless a single change is.
 const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// A buffer longer than this is given back when nobody waits any more, in bytes.
+/// A buffer longer than this is given back behind a short frame, in bytes. While frames are long it would have to grow again.
 const BUFFER_KEPT_MAX: usize = 1024 * 1024;
+/// Bytes of a short frame.
+const SHORT_FRAME_MAX: usize = 4 * 1024;
 /// So many full segments stay in the system's memory, for followers that lag. Older ones are read at a start, or never.
 const CACHED_SEGMENTS: u64 = 2;
 
@@ -105,9 +107,6 @@ impl Committer {
                 self.shared.end();
                 self.keeper = None;
             }
-        }
-        if self.batch.buffer.capacity() > BUFFER_KEPT_MAX {
-            self.batch.buffer = Vec::new();
         }
     }
 
@@ -212,7 +211,7 @@ impl Committer {
             let (at, number) = (self.tail.end, self.tail.number);
             frame::seal(&mut buffer, Kind::Batch, number, count, at, at);
             self.write(&buffer)?;
-            self.batch.buffer = buffer;
+            self.batch.keep(buffer);
             let gone = self.shared.durable(self.batch.changes.drain(..));
             if let Some(keeper) = &self.keeper {
                 keeper.remove(gone);
@@ -296,6 +295,13 @@ impl Batch {
         self.reset();
     }
 
+    /// Takes the buffer of a frame that was written for the next one, unless it is far too long.
+    fn keep(&mut self, buffer: Vec<u8>) {
+        if buffer.capacity() <= BUFFER_KEPT_MAX || buffer.len() > SHORT_FRAME_MAX {
+            self.buffer = buffer;
+        }
+    }
+
     /// Makes the buffer ready for a frame.
     fn reset(&mut self) {
         self.buffer.clear();
@@ -351,4 +357,27 @@ fn write_synced(
     metrics::counter!("halley_store_log_bytes_total").increment(bytes.len() as u64);
     metrics::counter!("halley_store_log_syncs_total").increment(1);
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_buffer_is_kept_until_a_frame_is_short() {
+        let mut batch = Batch::default();
+        let mut room_after = |frame: usize| {
+            let mut buffer = mem::take(&mut batch.buffer);
+            buffer.resize(frame, 0);
+            batch.keep(buffer);
+            batch.reset();
+            assert_eq!(batch.buffer.len(), FRAME_HEAD);
+            batch.buffer.capacity()
+        };
+        assert!(room_after(BATCH_BYTES_MAX) >= BATCH_BYTES_MAX);
+        assert!(room_after(60_000) >= BATCH_BYTES_MAX);
+        assert!(room_after(100) < SHORT_FRAME_MAX);
+        assert!(room_after(60_000) >= 60_000);
+        assert!(room_after(100) >= 60_000, "a usual one stays");
+    }
 }

@@ -276,3 +276,16 @@ impl Index {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_room_of_purged_entries_is_given_back() {
+        let mut items: VecDeque<u64> = (0..100_000).collect();
+        fit(&mut items, &(0..100_000), &(99_998..100_000));
+        assert_eq!(items, [99_998, 99_999]);
+        assert!(items.capacity() < 100, "{}", items.capacity());
+    }
+}
