@@ -1,8 +1,8 @@
 //! The allocator of this program.
 //!
 //! Each page belongs to a thread or to none. A page of none is free with its last block; one of a thread stays until that thread
-//! allocates enough to look at it, which an idle thread never does. So `.cargo/config.toml` limits how many pages a thread takes back
-//! by freeing in them, and [`collect_here`] has it look at the rest.
+//! allocates enough to look at it, which an idle thread never does. So `.cargo/config.toml` limits how many pages of a size each thread
+//! takes back by freeing in them, and [`collect_here`] has one thread of each runtime look at those that it has.
 //!
 //! Invariant: pages that became free go back to the system, also where a node has nothing to do any more.
 
@@ -20,7 +20,7 @@ const EVERY: Duration = Duration::from_secs(2);
 const LARGE: usize = 1024 * 1024;
 /// How often a thread is made to look at its own pages.
 const COLLECT_EVERY: Duration = Duration::from_secs(10);
-/// It does so once in this many allocations of more than 1 KiB. The call that asks for it outright is `unsafe`.
+/// A thread looks once in this many allocations of more than 1 KiB (mimalloc's `generic_collect`). The call that asks for it outright is `unsafe`.
 const COLLECTS_AFTER: usize = 10_000;
 
 /// Has memory given back for as long as it is asked to. By itself the allocator does that only when it frees more: after a rush a
@@ -37,7 +37,7 @@ fn look() {
     drop(black_box(Vec::<u8>::with_capacity(LARGE)));
 }
 
-/// Has the threads that run this let go of their pages in which other threads have freed everything.
+/// Has the thread that runs this, usually always the same, let go of its pages in which others have freed everything.
 pub(crate) async fn collect_here(clock: Arc<dyn Clock>) {
     loop {
         clock.sleep(COLLECT_EVERY).await;

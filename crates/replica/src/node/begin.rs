@@ -160,6 +160,9 @@ fn try_open(
     let early = is_early.then(|| catalogue(directory));
     // A quota does not show in the room that is left.
     let early = early.filter(|(_, rebuilt)| *rebuilt != Rebuilt::InMemory);
+    if is_early && early.is_none() {
+        tracing::info!("the catalogue is tried again once the log is open");
+    }
     let wal = match open_log(config, env, disk, fatal, log) {
         Ok(wal) => wal,
         Err(error @ OpenError::Corrupt { .. }) => return Ok(Err(error.to_string())),
@@ -228,13 +231,13 @@ fn new_id(config: &ReplicaConfig, env: &Env) -> NodeId {
     NodeId::draw(env.rng.as_ref())
 }
 
-/// The catalogue for snapshots to note in, which is made anew when it does not open.
+/// The catalogue for snapshots to note in, which is made anew when it is damaged.
 fn catalogue(directory: &Path) -> (Catalogue, Rebuilt) {
     Catalogue::open(&directory.join("catalogue"))
 }
 
 fn noting((catalogue, rebuilt): (Catalogue, Rebuilt), env: &Env) -> Noting {
-    if rebuilt != Rebuilt::No {
+    if matches!(rebuilt, Rebuilt::SetAside(_)) {
         tracing::warn!(?rebuilt, "the catalogue was made anew");
     }
     Noting {

@@ -1,7 +1,7 @@
 //! The sled database behind the catalogue.
 //!
 //! Invariant: no panic of sled leaves this file, and a database that once ended a process while it was opened is
-//! not opened again. One that only lacks room stays where it is.
+//! not opened again. One of which sled says that the disk is full stays where it is.
 
 use std::{
     cell::Cell,
