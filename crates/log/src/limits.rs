@@ -6,7 +6,7 @@ use std::time::Duration;
 pub const FEED_ENTRIES_MAX: usize = 65_536;
 /// Bytes of changes of a shard kept for followers, as retention counts events.
 pub const FEED_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Age from which a change that every follower has had may go. Until then it spares the next page of a listing a look at all channels.
+/// Age from which a change may go that every follower and listing has had.
 pub(crate) const FEED_TOLD_KEPT: Duration = Duration::from_secs(5);
 /// Bytes of publishes that wait for a leader, on an edge or for one shard of a replica: more than the next leader takes at once.
 pub const LEADERLESS_BYTES_MAX: u64 = 32 * 1024 * 1024;
@@ -22,6 +22,8 @@ pub const FOLLOW_LIST_MAX: usize = 8_192;
 pub(crate) const LISTED_AHEAD: usize = if cfg!(test) { 32 } else { 32_768 };
 /// Listings of a shard whose names are kept.
 pub(crate) const LISTINGS_MAX: usize = 4;
+/// How long they are kept for the next page.
+pub(crate) const LISTING_KEPT: Duration = Duration::from_secs(60);
 /// What a change is charged beyond the bytes of its event.
 pub const CHANGE_OVERHEAD_BYTES: usize = 64;
 /// How late a follower may be told of progress when nothing else is said.

@@ -134,11 +134,12 @@ impl Source {
 
     /// Lets go of about `bytes` of changes that are some seconds old, and that every follower has had; gives how many bytes went.
     /// To be called regularly, with `now` of a monotonic clock: a quiet shard would else keep the events of its last rush, also
-    /// those that it retains no more.
+    /// those that it retains no more. The names of abandoned listings go too.
     pub fn forget_told(&self, now: Duration, bytes: usize) -> usize {
+        let listings = self.listings.forget_abandoned(now);
         let mut state = self.state();
         let kept = state.feed.kept();
-        let needed = state.needed.first(now, kept);
+        let needed = state.needed.first(now, kept, &listings);
         let (told, bytes) = state.feed.take_oldest(needed, bytes);
         drop(state);
         drop(told);

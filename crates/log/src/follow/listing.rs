@@ -8,12 +8,13 @@ use std::{
     collections::{BTreeSet, VecDeque},
     ops::Bound,
     sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
 };
 
 use halley_shard::{Change, Changes, ChannelName, ChannelPage, ChannelPattern, Shard};
 
 use super::Source;
-use crate::limits::{LISTED_AHEAD, LISTINGS_MAX};
+use crate::limits::{LISTED_AHEAD, LISTING_KEPT, LISTINGS_MAX};
 
 /// The listings that were gone on with last.
 #[derive(Debug, Default)]
@@ -29,6 +30,8 @@ struct Ahead {
     names: BTreeSet<ChannelName>,
     /// The first entry of the feed that they do not know of.
     next: u64,
+    /// The first look of [`Listings::forget_abandoned`] since their last page.
+    unused_since: Option<Duration>,
 }
 
 impl Listings {
@@ -64,6 +67,7 @@ impl Listings {
                 through: names.last().filter(|_| page.more).cloned(),
                 names,
                 next: end,
+                unused_since: None,
             };
             page.more |= page.channels.len() > count;
             page.channels.truncate(count);
@@ -76,6 +80,14 @@ impl Listings {
             kept.truncate(LISTINGS_MAX);
         }
         page
+    }
+
+    /// Lets go of those that nobody has gone on with for [`LISTING_KEPT`]; gives the first entry of the feed that each of the
+    /// others needs.
+    pub(super) fn forget_abandoned(&self, now: Duration) -> Vec<u64> {
+        let mut kept = self.kept();
+        kept.retain_mut(|it| now < *it.unused_since.get_or_insert(now) + LISTING_KEPT);
+        kept.iter().map(|it| it.next).collect()
     }
 
     fn take(&self, pattern: Option<&ChannelPattern>, after: &ChannelName) -> Option<Ahead> {
@@ -106,6 +118,7 @@ impl Ahead {
             }
         }
         self.next = end;
+        self.unused_since = None;
     }
 
     /// `None` where these names do not reach far enough.
@@ -124,7 +137,7 @@ mod tests {
     use halley_shard::{Command, Content, Origin, ProducerId, Publication, Settings, Stamp, Time};
 
     use super::*;
-    use crate::follow::Feed;
+    use crate::{ReadAnswer, ReadQuery, follow::Feed};
 
     /// Opens a channel or deletes one, which `sequence` picks among 600.
     fn change(source: &Source, sequence: u64) {
@@ -190,5 +203,52 @@ mod tests {
             assert_eq!(found_ahead > 200, entries > 2, "{found_ahead}");
             assert!(listings.kept().len() <= LISTINGS_MAX);
         }
+    }
+
+    #[test]
+    fn the_feed_waits_for_a_slow_listing_and_not_for_an_abandoned_one() {
+        let source = Source::new(Feed::new(Shard::new(Settings::default())));
+        (1..=1_000).for_each(|it| change(&source, it));
+        let mut after = ChannelName::parse("/0").expect("a name");
+        let kept_at = |now| {
+            source.forget_told(now, usize::MAX);
+            source.with(Feed::kept)
+        };
+        let (mut now, moment) = (LISTING_KEPT, Duration::from_millis(1));
+        let mut end = 0;
+        // Together the pages take far longer than one is waited for.
+        for first in [1_001, 1_011, 1_021] {
+            let query = ReadQuery::Channels {
+                after: Some(after),
+                pattern: None,
+                count: 2,
+            };
+            let ReadAnswer::Channels(page) = source.read(&query) else {
+                panic!("no page");
+            };
+            after = page.channels[1].name.clone();
+            end = source.with(Feed::end);
+            (first..first + 10).for_each(|it| change(&source, it));
+            kept_at(now);
+            kept_at(now + LISTING_KEPT / 2);
+            now += LISTING_KEPT.saturating_sub(moment);
+            let kept = kept_at(now);
+            assert!(kept.start == end && !kept.is_empty(), "{kept:?} from {end}");
+        }
+        let kept = kept_at(now + moment);
+        assert!(kept.start > end && kept.is_empty(), "{kept:?} from {end}");
+    }
+
+    #[test]
+    fn the_names_of_an_abandoned_listing_go_also_in_a_quiet_shard() {
+        let source = Source::new(Feed::new(Shard::new(Settings::default())));
+        (1..=1_000).for_each(|it| change(&source, it));
+        let listings = Listings::default();
+        let first = ChannelName::parse("/0").expect("a name");
+        assert!(listings.page(&source, None, &first, 2).more);
+        listings.forget_abandoned(LISTING_KEPT);
+        assert_eq!(listings.kept().len(), 1);
+        listings.forget_abandoned(LISTING_KEPT * 2);
+        assert!(listings.kept().is_empty());
     }
 }

@@ -43,8 +43,8 @@ impl Needed {
         Place(place)
     }
 
-    /// Number of the first entry that is needed at `now`, of a feed with the entries `kept`.
-    pub(super) fn first(&mut self, now: Duration, kept: Range<u64>) -> u64 {
+    /// Number of the first entry that is needed at `now`, of a feed with the entries `kept` and the places of `listings`.
+    pub(super) fn first(&mut self, now: Duration, kept: Range<u64>, listings: &[u64]) -> u64 {
         if now >= self.noted_at + FEED_TOLD_KEPT {
             self.old_end = self.noted_end;
             (self.noted_end, self.noted_at) = (kept.end, now);
@@ -52,6 +52,7 @@ impl Needed {
         let places = self.places.iter().filter_map(Weak::upgrade);
         places
             .map(|place| place.load(Ordering::Relaxed))
+            .chain(listings.iter().copied())
             .filter(|place| *place >= kept.start)
             .fold(self.old_end, u64::min)
     }
