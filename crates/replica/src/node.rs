@@ -6,6 +6,7 @@
 mod admit;
 mod answering;
 mod begin;
+mod catalogue;
 mod contacts;
 mod copying;
 mod current;

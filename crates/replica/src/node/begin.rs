@@ -13,11 +13,9 @@ use std::{
 use halley_env::{Disk, Env, Space, is_full};
 use halley_log::Cluster;
 use halley_shard::{ClusterId, Revision};
-use halley_store::{
-    Catalogue, GroupId, Noting, OpenError, Rebuilt, Snapshots, Telling, Wal, WalConfig,
-};
+use halley_store::{Catalogue, GroupId, Noting, OpenError, Snapshots, Telling, Wal, WalConfig};
 
-use super::{Node, Opened, held};
+use super::{Node, Opened, catalogue, held};
 use crate::{
     Fatal, ReplicaConfig, StartError,
     formation::{Action, Formation, FormationRecord, Hello, Own},
@@ -153,26 +151,23 @@ fn try_open(
         ..identity
     };
     identity.save(disk.as_ref(), directory)?;
-    // sled allocates 27 MB of zeros and hardly uses them. They take no memory, unless the allocator has to clear pages for them
-    // that were used before, as they are by reading the log. But where room is short the log comes first: it frees its spare segment.
-    let has_room = |space: Space| space.available >= config.keeping.segment_bytes;
-    let is_early = config.catalogue && disk.space(directory).is_ok_and(has_room);
-    let early = is_early.then(|| catalogue(directory));
-    // A quota does not show in the room that is left.
-    let early = early.filter(|(_, rebuilt)| *rebuilt != Rebuilt::InMemory);
-    if is_early && early.is_none() {
-        tracing::info!("the catalogue is tried again once the log is open");
-    }
-    let wal = match open_log(config, env, disk, fatal, log) {
-        Ok(wal) => wal,
+    let open_both = || {
+        let wal = open_log(config, env, disk, fatal, log)?;
+        let snapshots = Snapshots::open(Arc::clone(disk), directory.join("snapshots"));
+        Ok((wal, snapshots.map_err(OpenError::Io)?))
+    };
+    let opened = if config.catalogue {
+        let has_room = |space: Space| space.available >= config.keeping.segment_bytes;
+        let has_room = disk.space(directory).is_ok_and(has_room);
+        let opened = catalogue::open_beside_log(&directory.join("catalogue"), has_room, open_both);
+        opened.map(|((wal, snapshots), catalogue)| (wal, snapshots.noting(noting(catalogue, env))))
+    } else {
+        open_both()
+    };
+    let (wal, snapshots) = match opened {
+        Ok(both) => both,
         Err(error @ OpenError::Corrupt { .. }) => return Ok(Err(error.to_string())),
         Err(OpenError::Io(error)) => return Err(error.into()),
-    };
-    let snapshots = Snapshots::open(Arc::clone(disk), directory.join("snapshots"))?;
-    let snapshots = if config.catalogue {
-        snapshots.noting(noting(early.unwrap_or_else(|| catalogue(directory)), env))
-    } else {
-        snapshots
     };
     if let Some(group) = hole(&wal, &snapshots) {
         return Ok(Err(format!(
@@ -231,15 +226,7 @@ fn new_id(config: &ReplicaConfig, env: &Env) -> NodeId {
     NodeId::draw(env.rng.as_ref())
 }
 
-/// The catalogue for snapshots to note in, which is made anew when it is damaged.
-fn catalogue(directory: &Path) -> (Catalogue, Rebuilt) {
-    Catalogue::open(&directory.join("catalogue"))
-}
-
-fn noting((catalogue, rebuilt): (Catalogue, Rebuilt), env: &Env) -> Noting {
-    if matches!(rebuilt, Rebuilt::SetAside(_)) {
-        tracing::warn!(?rebuilt, "the catalogue was made anew");
-    }
+fn noting(catalogue: Catalogue, env: &Env) -> Noting {
     Noting {
         catalogue: Arc::new(catalogue),
         clock: Arc::clone(&env.clock),
