@@ -56,7 +56,7 @@ pub(crate) const COPY_FORWARD_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// Segments of the log behind the newest one that a group may pin for each of its two snapshots before its tail is copied
 /// or it is snapshotted.
 pub(crate) const PINNED_SEGMENTS_MAX: u64 = 4;
-/// Bytes of old changes that all shards together let go at one look of the keeper, and one entry more: others on its thread hardly wait.
+/// Bytes of old changes that all shards together let go at one look of the keeper, and one entry or listing more: others on its thread hardly wait.
 pub(crate) const FORGET_BYTES: usize = 2 * 1024 * 1024;
 /// How often the keeper of a node looks at what is due.
 pub(crate) const KEEP_EVERY: Duration = Duration::from_millis(250);

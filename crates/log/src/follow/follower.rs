@@ -132,18 +132,19 @@ impl Source {
         changed
     }
 
-    /// Lets go of about `bytes` of changes that are some seconds old, and that every follower has had; gives how many bytes went.
+    /// Lets go of about `bytes` of changes that are some seconds old, and that every follower and listing has had; gives how many bytes went.
     /// To be called regularly, with `now` of a monotonic clock: a quiet shard would else keep the events of its last rush, also
-    /// those that it retains no more. The names of abandoned listings go too.
+    /// those that it retains no more. The names of abandoned listings go too, and count among the bytes.
     pub fn forget_told(&self, now: Duration, bytes: usize) -> usize {
-        let listings = self.listings.forget_abandoned(now);
+        let names = self.listings.forget_abandoned(now, bytes);
+        let listings = self.listings.places();
         let mut state = self.state();
         let kept = state.feed.kept();
         let needed = state.needed.first(now, kept, &listings);
-        let (told, bytes) = state.feed.take_oldest(needed, bytes);
+        let (told, bytes) = state.feed.take_oldest(needed, bytes.saturating_sub(names));
         drop(state);
         drop(told);
-        bytes
+        names + bytes
     }
 
     /// Ends every following and refuses commands from now on.

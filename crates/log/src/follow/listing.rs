@@ -14,7 +14,7 @@ use std::{
 use halley_shard::{Change, Changes, ChannelName, ChannelPage, ChannelPattern, Shard};
 
 use super::Source;
-use crate::limits::{LISTED_AHEAD, LISTING_KEPT, LISTINGS_MAX};
+use crate::limits::{CHANGE_OVERHEAD_BYTES, LISTED_AHEAD, LISTING_KEPT, LISTINGS_MAX};
 
 /// The listings that were gone on with last.
 #[derive(Debug, Default)]
@@ -82,12 +82,23 @@ impl Listings {
         page
     }
 
-    /// Lets go of those that nobody has gone on with for [`LISTING_KEPT`]; gives the first entry of the feed that each of the
-    /// others needs.
-    pub(super) fn forget_abandoned(&self, now: Duration) -> Vec<u64> {
-        let mut kept = self.kept();
-        kept.retain_mut(|it| now < *it.unused_since.get_or_insert(now) + LISTING_KEPT);
-        kept.iter().map(|it| it.next).collect()
+    /// Lets go of those that nobody has gone on with for [`LISTING_KEPT`], until their names count as `bytes`; gives how many
+    /// they count as.
+    pub(super) fn forget_abandoned(&self, now: Duration, bytes: usize) -> usize {
+        let mut gone = 0;
+        self.kept().retain_mut(|it| {
+            let stays = now < *it.unused_since.get_or_insert(now) + LISTING_KEPT || gone >= bytes;
+            if !stays {
+                gone += it.names.len() * CHANGE_OVERHEAD_BYTES;
+            }
+            stays
+        });
+        gone
+    }
+
+    /// The first entry of the feed that each needs.
+    pub(super) fn places(&self) -> Vec<u64> {
+        self.kept().iter().map(|it| it.next).collect()
     }
 
     fn take(&self, pattern: Option<&ChannelPattern>, after: &ChannelName) -> Option<Ahead> {
@@ -240,15 +251,21 @@ mod tests {
     }
 
     #[test]
-    fn the_names_of_an_abandoned_listing_go_also_in_a_quiet_shard() {
+    fn the_names_of_abandoned_listings_go_in_steps_also_in_a_quiet_shard() {
         let source = Source::new(Feed::new(Shard::new(Settings::default())));
         (1..=1_000).for_each(|it| change(&source, it));
         let listings = Listings::default();
-        let first = ChannelName::parse("/0").expect("a name");
-        assert!(listings.page(&source, None, &first, 2).more);
-        listings.forget_abandoned(LISTING_KEPT);
-        assert_eq!(listings.kept().len(), 1);
-        listings.forget_abandoned(LISTING_KEPT * 2);
-        assert!(listings.kept().is_empty());
+        for first in ["/0", "/1"] {
+            let first = ChannelName::parse(first).expect("a name");
+            assert!(listings.page(&source, None, &first, 2).more);
+        }
+        let left_after = |now, bytes| {
+            let gone = listings.forget_abandoned(now, bytes);
+            (listings.kept().len(), gone > 0)
+        };
+        assert_eq!(left_after(LISTING_KEPT, usize::MAX), (2, false));
+        assert_eq!(left_after(LISTING_KEPT * 2, 0), (2, false));
+        assert_eq!(left_after(LISTING_KEPT * 2, 1), (1, true));
+        assert_eq!(left_after(LISTING_KEPT * 2, 1), (0, true));
     }
 }
