@@ -19,7 +19,7 @@ const EVERY: Duration = Duration::from_secs(2);
 /// Bytes that it keeps for nobody; with them goes whatever else is due. They are not written to, and cost next to nothing.
 const LARGE: usize = 1024 * 1024;
 /// How often a thread is made to look at its own pages.
-const COLLECT_EVERY: Duration = Duration::from_secs(10);
+pub(crate) const COLLECT_EVERY: Duration = Duration::from_secs(10);
 /// A thread looks once in this many allocations of more than 1 KiB (mimalloc's `generic_collect`). The call that asks for it outright is `unsafe`.
 const COLLECTS_AFTER: usize = 10_000;
 
@@ -37,7 +37,7 @@ fn look() {
     drop(black_box(Vec::<u8>::with_capacity(LARGE)));
 }
 
-/// Has the thread that runs this, usually always the same, let go of its pages in which others have freed everything.
+/// Has the thread that runs this, mostly the same one, let go of its pages in which others have freed everything.
 pub(crate) async fn collect_here(clock: Arc<dyn Clock>) {
     loop {
         clock.sleep(COLLECT_EVERY).await;

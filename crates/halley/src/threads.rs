@@ -150,7 +150,11 @@ impl Drop for Threads {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::mpsc;
+
     use super::*;
+
+    const WITHIN: Duration = Duration::from_secs(30);
 
     #[test]
     fn replication_and_grpc_divide_the_cores() {
@@ -173,5 +177,45 @@ mod tests {
             .spawn("tells where it runs", Box::pin(work));
         assert_eq!(ran.await, Ok(there));
         task.join().await;
+    }
+
+    /// Tells which thread asks to sleep for how long; no sleep ends.
+    #[derive(Debug)]
+    struct Telling(mpsc::Sender<(Option<String>, Duration)>);
+
+    impl Clock for Telling {
+        fn monotonic(&self) -> Duration {
+            Duration::ZERO
+        }
+
+        fn wall_ms(&self) -> u64 {
+            0
+        }
+
+        fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
+            let name = std::thread::current().name().map(str::to_owned);
+            let _nobody_waits = self.0.send((name, duration));
+            Box::pin(std::future::pending())
+        }
+    }
+
+    #[test]
+    fn one_thread_of_each_kind_looks_at_its_pages() {
+        type Start = fn(&Env) -> io::Result<Threads>;
+        let kinds: [(_, Start); 2] = [
+            ("replica", Threads::for_replication),
+            ("grpc", Threads::for_grpc),
+        ];
+        for (name, start) in kinds {
+            let (tell, sleeps) = mpsc::channel();
+            let env = Env {
+                clock: Arc::new(Telling(tell)),
+                ..Env::system()
+            };
+            let _threads = start(&env).expect("a thread");
+            let wanted = (Some(name.to_owned()), allocator::COLLECT_EVERY);
+            let mut sleeps = std::iter::from_fn(|| sleeps.recv_timeout(WITHIN).ok());
+            assert!(sleeps.any(|sleep| sleep == wanted), "{name}");
+        }
     }
 }

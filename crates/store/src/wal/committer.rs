@@ -295,7 +295,7 @@ impl Batch {
         self.reset();
     }
 
-    /// Takes the buffer of a frame that was written for the next one, unless it is far too long.
+    /// Takes the buffer of a frame that was written for the next one, unless the buffer is long and the frame was short.
     fn keep(&mut self, buffer: Vec<u8>) {
         if buffer.capacity() <= BUFFER_KEPT_MAX || buffer.len() > SHORT_FRAME_MAX {
             self.buffer = buffer;
