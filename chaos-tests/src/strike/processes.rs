@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context as _, bail};
 use rustix::process::Signal;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{Field, PATIENCE, Struck, shown};
 use crate::{
@@ -20,6 +20,10 @@ use crate::{
 const OPENS_WITHIN: Duration = Duration::from_millis(200);
 /// How many come at once.
 const CROWD: usize = 20;
+/// Shares of a processor that a node is given in turn; the kernel allows no less than the last.
+const CPU_PERCENTS: [u32; 4] = [10, 5, 2, 1];
+/// How long each is tried: three of the kernel's periods.
+const CPU_LOWERED_EVERY: Duration = Duration::from_millis(300);
 /// How often a limit of memory is brought down to what is used.
 const SQUEEZED_EVERY: Duration = Duration::from_millis(100);
 /// How long the kernel may take to tell whom it ends for want of memory.
@@ -185,15 +189,22 @@ async fn pause(node: &Node, lasts: Duration) -> anyhow::Result<Option<String>> {
     Ok(still)
 }
 
+/// A tenth of a processor, and less until that is too little: an optimised node under a light load needs no tenth.
 async fn starve(node: &Node, lasts: Duration) -> anyhow::Result<Option<String>> {
-    let before = node.throttled();
-    node.limit_cpu(Some(10))?;
-    sleep(lasts).await;
-    let proof = shown(|| {
-        let periods = node.throttled().saturating_sub(before);
-        (periods > 0).then(|| format!("throttled in {periods} periods"))
-    })
-    .await;
+    let (before, ends) = (node.throttled(), Instant::now() + lasts);
+    let periods = || node.throttled().saturating_sub(before);
+    let mut given = 0;
+    for percent in CPU_PERCENTS {
+        node.limit_cpu(Some(percent))?;
+        given = percent;
+        sleep(CPU_LOWERED_EVERY).await;
+        if periods() > 0 {
+            break;
+        }
+    }
+    sleep_until(ends).await;
+    let told = |periods| format!("throttled to {given} % in {periods} periods");
+    let proof = shown(|| Some(periods()).filter(|periods| *periods > 0).map(told)).await;
     node.limit_cpu(None)?;
     Ok(proof)
 }
