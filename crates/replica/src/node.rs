@@ -13,6 +13,7 @@ mod current;
 mod describe;
 mod dropping;
 mod finding;
+mod forgetting;
 mod gone;
 mod hints;
 mod hung_disk;

@@ -254,18 +254,25 @@ mod tests {
     fn the_names_of_abandoned_listings_go_in_steps_also_in_a_quiet_shard() {
         let source = Source::new(Feed::new(Shard::new(Settings::default())));
         (1..=1_000).for_each(|it| change(&source, it));
-        let listings = Listings::default();
         for first in ["/0", "/1"] {
-            let first = ChannelName::parse(first).expect("a name");
-            assert!(listings.page(&source, None, &first, 2).more);
+            let page = source.read(&ReadQuery::Channels {
+                after: Some(ChannelName::parse(first).expect("a name")),
+                pattern: None,
+                count: 2,
+            });
+            assert!(matches!(page, ReadAnswer::Channels(page) if page.more));
         }
-        let left_after = |now, bytes| {
-            let gone = listings.forget_abandoned(now, bytes);
-            (listings.kept().len(), gone > 0)
+        let start = source.with(Feed::kept).start;
+        // Whether anything went, and how many entries of the feed are gone.
+        let gone = |now, bytes| {
+            let gone = source.forget_told(now, bytes);
+            (gone > 0, source.with(Feed::kept).start - start)
         };
-        assert_eq!(left_after(LISTING_KEPT, usize::MAX), (2, false));
-        assert_eq!(left_after(LISTING_KEPT * 2, 0), (2, false));
-        assert_eq!(left_after(LISTING_KEPT * 2, 1), (1, true));
-        assert_eq!(left_after(LISTING_KEPT * 2, 1), (0, true));
+        assert_eq!(gone(LISTING_KEPT, usize::MAX), (false, 0));
+        assert_eq!(gone(LISTING_KEPT * 2, 0), (false, 0));
+        // Each listing takes a whole step; then the changes follow.
+        assert_eq!(gone(LISTING_KEPT * 2, 1), (true, 0));
+        assert_eq!(gone(LISTING_KEPT * 2, 1), (true, 0));
+        assert_eq!(gone(LISTING_KEPT * 2, 1), (true, 1));
     }
 }

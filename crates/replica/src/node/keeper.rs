@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use halley_log::{settings, shares};
 use halley_shard::level;
 
-use super::{Node, begin::META, held, members::Waits, space::Asked};
+use super::{Node, begin::META, forgetting::Forgetting, held, members::Waits, space::Asked};
 use crate::{
     group::Group,
     identity::NodeId,
@@ -31,7 +31,7 @@ impl Node {
         let (mut ticked, mut spread) = (started, started);
         let mut compared = false;
         let (mut asked, mut logged) = (Asked::default(), 0);
-        let mut waits = Waits::default();
+        let (mut waits, mut forgetting) = (Waits::default(), Forgetting::default());
         loop {
             self.look_at_disk().await;
             self.keep_logs(&mut asked).await;
@@ -44,10 +44,7 @@ impl Node {
                 }
             }
             let now = clock.monotonic();
-            let mut left = limits::FORGET_BYTES;
-            for shard in self.shards() {
-                left = left.saturating_sub(shard.source.forget_told(now, left));
-            }
+            forgetting.step(self.shards(), |it, bytes| it.source.forget_told(now, bytes));
             if self.is_calm() || now >= ticked + limits::TICK_EVERY {
                 ticked = now;
                 for shard in self.shards().iter().filter(|shard| shard.group.leads()) {
