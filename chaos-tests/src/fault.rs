@@ -37,7 +37,7 @@ pub(crate) enum Kind {
     Restart,
     /// A process is stopped and goes on.
     Pause,
-    /// A node has a tenth of a processor.
+    /// A node has a tenth of a processor, or less until it is throttled.
     Cpu,
     /// A node's memory is limited below what it uses.
     Memory,
