@@ -32,6 +32,8 @@ const KEPT: u64 = 200_000;
 const TRIMMED: u64 = 40;
 /// More bytes than any channel or shard of a run ever has: only the count of its events trims a channel.
 const BYTES_MAX: u64 = 1 << 40;
+/// More bytes than the keys of ten minutes of `pressure` have. All its publishers have one address, and use up a client's usual share.
+const KEY_BYTES_MAX: u64 = 1 << 32;
 
 /// A kind of run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -153,6 +155,10 @@ fn courses(wanted: &Wanted, can: &[Kind]) -> Vec<Course> {
                 },
                 padding_max: Some(1_024),
                 retained: (2_000, 2_000),
+                arguments: vec![
+                    format!("--retention-client-key-bytes-max={KEY_BYTES_MAX}"),
+                    format!("--retention-shard-key-bytes-max={KEY_BYTES_MAX}"),
+                ],
                 ..Course::new("pressure", wanted, Drive::Storm(kinds.into()))
             }]
         }
