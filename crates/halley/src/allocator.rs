@@ -55,11 +55,18 @@ fn collect() {
 #[cfg(test)]
 mod tests {
     use std::{
+        collections::BTreeSet,
+        ptr,
         sync::{Mutex, MutexGuard, PoisonError, mpsc},
         thread,
     };
 
+    use bytes::Bytes;
     use halley_load::{Moment, Process};
+    use halley_shard::{
+        ChannelName, Command, Content, Lookup, Origin, ProducerId, Publication, Settings, Shard,
+        Stamp, Time, codec,
+    };
 
     use super::*;
 
@@ -137,5 +144,45 @@ mod tests {
             drop(ask);
             thread.join().expect("ends");
         }
+    }
+
+    #[test]
+    fn the_channels_of_a_snapshot_do_not_keep_the_pages_of_their_events() {
+        const PAGE_BYTES: usize = 64 * 1024;
+        let _alone = alone();
+        let name = |it| ChannelName::parse(&format!("/{it}")).expect("a name");
+        let names: Vec<_> = (0..100).map(name).collect();
+        let mut shard = Shard::new(Settings::default());
+        // Each channel's events fill a page.
+        for sequence in 1..=700 {
+            let publication = |channel: &ChannelName| Publication {
+                channel: channel.clone(),
+                content: Content::default(),
+                key: None,
+            };
+            let publish = Command::Publish {
+                stamp: Stamp {
+                    producer: ProducerId([1; 16]),
+                    sequence,
+                    previous: None,
+                    origin: Origin::Node,
+                },
+                publications: names.iter().map(publication).collect(),
+            };
+            let _applied = shard.apply(Time::new(1), publish);
+        }
+        let snapshot = |shard| codec::encode_snapshot(shard).collect::<Vec<_>>().concat();
+        let written = Bytes::from(snapshot(&shard));
+        let restored = codec::decode_snapshot(&written).expect("a snapshot");
+        assert!(written == snapshot(&restored));
+        let page = |name| {
+            let Lookup::Window(window) = restored.windows().lookup(name) else {
+                panic!("no channel {name}");
+            };
+            assert_eq!(window.events().len(), 700);
+            ptr::from_ref(window).addr() / PAGE_BYTES
+        };
+        let pages: BTreeSet<_> = names.iter().map(page).collect();
+        assert!(pages.len() <= 25, "{} pages", pages.len());
     }
 }

@@ -27,6 +27,9 @@ use crate::{
 
 /// Bytes of the checksum at the end.
 const CHECKSUM_BYTES: usize = 8;
+/// So many events and channels are read before those channels are made. A channel outlives its events and has the size of one:
+/// made each right behind its own, they would keep all the allocator's pages that the events had.
+const READ_AHEAD: usize = 65_536;
 
 /// The state that a snapshot holds; its chunks may have been cut anywhere, `bytes` are all of them.
 ///
@@ -117,7 +120,8 @@ fn take_above_first(input: &mut Bytes) -> Result<(u32, Shares, u64), DecodeError
 fn take_channels(input: &mut Bytes, shard: &mut Shard) -> Result<(), DecodeError> {
     let count = take_count(input, "channels")?;
     let (mut events, mut floors, mut last) = (0, 0, None);
-    for _ in 0..count {
+    let (mut read, mut ahead) = (Vec::new(), 0);
+    for left in (0..count).rev() {
         let name = ChannelName::take(input)?;
         let place = (name.hash64(), name.clone());
         ensure(
@@ -128,15 +132,18 @@ fn take_channels(input: &mut Bytes, shard: &mut Shard) -> Result<(), DecodeError
         let floor = Floor::take(input)?;
         let window = take_events(input, &name, floor, shard.windows.head())?;
         events += window.len();
-        // Two erased names with one hash went on from one floor.
-        let before = Revision::new(floor.revision.get().saturating_sub(1));
-        let known = shard.windows.floors_after(before).next();
-        let is_known = known.is_some_and(|(at, _)| at == floor.revision);
-        floors += usize::from(floor.revision > Revision::ZERO && !is_known);
-        if window.is_empty() {
-            shard.empties.insert(floor.revision.get(), name.clone());
+        ahead += window.len() + 1;
+        read.push((name, floor, window));
+        if ahead >= READ_AHEAD || left == 0 {
+            ahead = 0;
+            for (name, floor, window) in read.drain(..) {
+                floors += usize::from(is_new_floor(shard, floor));
+                if window.is_empty() {
+                    shard.empties.insert(floor.revision.get(), name.clone());
+                }
+                shard.windows.insert(name, floor, window);
+            }
         }
-        shard.windows.insert(name, floor, window);
     }
     // One revision is one event's: else the index would have lost some.
     ensure(
@@ -147,6 +154,14 @@ fn take_channels(input: &mut Bytes, shard: &mut Shard) -> Result<(), DecodeError
         shard.windows.floors_after(Revision::ZERO).count() == floors,
         "revisions of floors",
     )
+}
+
+/// Whether a channel with this floor adds to those that are known: two erased names with one hash went on from one floor.
+fn is_new_floor(shard: &Shard, floor: Floor) -> bool {
+    let before = Revision::new(floor.revision.get().saturating_sub(1));
+    let known = shard.windows.floors_after(before).next();
+    let is_known = known.is_some_and(|(at, _)| at == floor.revision);
+    floor.revision > Revision::ZERO && !is_known
 }
 
 fn take_events(
