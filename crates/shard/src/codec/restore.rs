@@ -27,8 +27,8 @@ use crate::{
 
 /// Bytes of the checksum at the end.
 const CHECKSUM_BYTES: usize = 8;
-/// So many events and channels are read before those channels are made. A channel outlives its events and has the size of one:
-/// made each right behind its own, they would keep all the allocator's pages that the events had.
+/// Events and channels that are read before those channels are inserted, all at once. A channel's entry is about as large as an
+/// event and stays when its events expire: if entries were allocated among events, each would keep a page of the allocator.
 const READ_AHEAD: usize = 65_536;
 
 /// The state that a snapshot holds; its chunks may have been cut anywhere, `bytes` are all of them.
