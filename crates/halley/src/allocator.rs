@@ -1,61 +1,54 @@
 //! The allocator of this program.
 //!
 //! Each page belongs to a thread or to none. A page of none is free with its last block; one of a thread stays until that thread
-//! allocates enough to look at it, which an idle thread never does. So `.cargo/config.toml` limits how many pages of a size each thread
-//! takes back by freeing in them, and [`collect_here`] has one thread of each runtime look at those that it has.
+//! looks at it, which an idle thread never does by itself. So [`configure`] limits how many pages each thread takes back by freeing in
+//! them, and [`give_back`] has one thread of each runtime look at those that it has.
 //!
 //! Invariant: pages that became free go back to the system, also where a node has nothing to do any more.
 
-use std::{hint::black_box, sync::Arc, time::Duration};
+use std::{ffi::c_long, sync::Arc, time::Duration};
 
 use halley_env::Clock;
+use mimalloc::sys;
 
 /// A publish makes some dozens of small allocations, freed by other threads than made them.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// How often it is made to look for what it can give back. It leaves a second to what is free to be used again.
-const EVERY: Duration = Duration::from_secs(2);
-/// Bytes that it keeps for nobody; with them goes whatever else is due. They are not written to, and cost next to nothing.
-const LARGE: usize = 1024 * 1024;
-/// How often a thread is made to look at its own pages.
-pub(crate) const COLLECT_EVERY: Duration = Duration::from_secs(10);
-/// A thread looks once in this many allocations of more than 1 KiB (mimalloc's `generic_collect`). The call that asks for it outright is `unsafe`.
-const COLLECTS_AFTER: usize = 10_000;
+/// How often a thread for browsers gives memory back.
+pub(crate) const OFTEN: Duration = Duration::from_secs(2);
+/// How often one of replication or gRPC does. Seldom, since publishes wait meanwhile: 50 ms for some hundred megabytes.
+pub(crate) const SELDOM: Duration = Duration::from_secs(11);
+/// A thread that has more pages than this for a size of blocks takes none back.
+const PAGES_TAKEN_BACK_MAX: c_long = 2;
+/// Larger blocks come straight from the system, in KiB. sled's tables of zeros are such: they then need no clearing, and take no memory.
+const REUSED_KIB_MAX: c_long = 2 * 1024;
 
-/// Has memory given back for as long as it is asked to. By itself the allocator does that only when it frees more: after a rush a
-/// node would keep what it needed then.
-pub(crate) async fn give_back(clock: Arc<dyn Clock>) {
-    loop {
-        clock.sleep(EVERY).await;
-        look();
-    }
+/// Sets it up; before any other thread is started.
+pub(crate) fn configure() {
+    mimalloc::option_set(sys::mi_option_page_max_reclaim, PAGES_TAKEN_BACK_MAX);
+    mimalloc::option_set(sys::mi_option_arena_max_object_size, REUSED_KIB_MAX);
 }
 
-/// Makes the allocator look for what it can give back.
-fn look() {
-    drop(black_box(Vec::<u8>::with_capacity(LARGE)));
-}
-
-/// Has the thread that runs this, mostly the same one, let go of its pages in which others have freed everything.
-pub(crate) async fn collect_here(clock: Arc<dyn Clock>) {
+/// Has the thread that runs this, mostly the same one, give memory back for as long as it is polled. By itself the allocator does
+/// that only when it is busy: after a rush a node would keep what it needed then.
+pub(crate) async fn give_back(clock: Arc<dyn Clock>, every: Duration) {
     loop {
-        clock.sleep(COLLECT_EVERY).await;
+        clock.sleep(every).await;
         collect();
     }
 }
 
-/// The same for this thread, once.
+/// Lets go of this thread's empty pages, also of those that it would keep for later, and hands all free pages to the system.
 fn collect() {
-    for _ in 0..COLLECTS_AFTER {
-        drop(black_box(Vec::<u8>::with_capacity(2 * 1024)));
-    }
+    mimalloc::collect(true);
 }
 
 #[cfg(test)]
 mod tests {
     use std::{
         collections::BTreeSet,
+        hint::black_box,
         ptr,
         sync::{Mutex, MutexGuard, PoisonError, mpsc},
         thread,
@@ -76,7 +69,9 @@ mod tests {
     /// These tests watch the memory of the whole process.
     fn alone() -> MutexGuard<'static, ()> {
         static ALONE: Mutex<()> = Mutex::new(());
-        ALONE.lock().unwrap_or_else(PoisonError::into_inner)
+        let alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+        configure();
+        alone
     }
 
     fn resident() -> u64 {
@@ -90,7 +85,7 @@ mod tests {
             assert!(looks < 600, "{} of {rush} bytes are left", resident());
             let soon = Moment::now().after(Duration::from_millis(50));
             soon.wait().expect("time passes");
-            look();
+            collect();
             looks += 1;
         }
     }
@@ -108,21 +103,37 @@ mod tests {
     #[test]
     fn it_goes_back_where_its_thread_frees_a_part_and_another_the_rest() {
         let _alone = alone();
-        let mut all: Vec<Vec<u8>> = (0..5_000).map(|_| vec![1; 60_000]).collect();
+        let mut all: Vec<Vec<u8>> = (0..20_000).map(|_| vec![1; 15_000]).collect();
         let rush = resident();
         for some in all.iter_mut().step_by(3) {
             drop(black_box(std::mem::take(some)));
         }
-        thread::spawn(move || drop(all)).join().expect("frees");
+        // This thread does not look at its pages meanwhile.
+        let other = thread::spawn(move || {
+            drop(all);
+            wait_until_back(rush);
+        });
+        other.join().expect("it has gone back");
+    }
+
+    #[test]
+    fn large_blocks_of_zeros_keep_no_pages_that_were_used_before() {
+        const MIB: usize = 1024 * 1024;
+        let _alone = alone();
+        let used: Vec<_> = (0..250).map(|_| vec![1_u8; MIB]).collect();
+        let rush = resident();
+        drop(black_box(used));
+        let zeros: Vec<_> = (0..100).map(|_| vec![0_u8; 2 * MIB + 1]).collect();
         wait_until_back(rush);
+        drop(black_box(zeros));
     }
 
     #[test]
     fn threads_let_go_of_their_pages_that_another_has_emptied() {
         let _alone = alone();
-        // Less than a page of 4 MiB for each size, so that the pages stay with their thread.
-        let fill = |kib: usize| (0..3_000 / kib).map(move |_| vec![1_u8; kib * 1024]);
-        let sizes = [96, 112, 128, 160, 192, 224, 256, 320, 384, 448];
+        // Less than a page of 512 KiB for each size, so that the pages stay with their thread.
+        let fill = |kib: usize| (0..440 / kib).map(move |_| vec![1_u8; kib * 1024]);
+        let sizes = [12, 14, 16, 20, 24, 28, 32, 40, 48, 56, 64, 80];
         let start = |_| {
             let (made, blocks) = mpsc::channel::<Vec<_>>();
             let (ask, asked) = mpsc::channel();
@@ -133,7 +144,7 @@ mod tests {
             });
             (blocks.recv().expect("is made"), (ask, thread))
         };
-        let (blocks, threads): (Vec<_>, Vec<_>) = (0..10).map(start).unzip();
+        let (blocks, threads): (Vec<_>, Vec<_>) = (0..50).map(start).unzip();
         let rush = resident();
         drop(blocks);
         for (ask, _) in &threads {

@@ -34,6 +34,7 @@ use cli::{Cli, Command, Output};
 use exit::Failure;
 
 fn main() -> ExitCode {
+    allocator::configure();
     // Processes of a bench are this program again.
     if let Some(role) = halley_load::play_role() {
         return role;

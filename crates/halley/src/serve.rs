@@ -36,10 +36,8 @@ pub(crate) async fn run(serve: &cli::Serve) -> Result<(), Failure> {
         .replica
         .as_ref()
         .map(|replica| replica.data.as_path());
-    let giving_back = Box::pin(allocator::give_back(Arc::clone(&env.clock)));
-    let _giving_back = env.spawn.spawn("memory", giving_back);
-    let collecting = Box::pin(allocator::collect_here(Arc::clone(&env.clock)));
-    let _collecting = env.spawn.spawn("memory of threads", collecting);
+    let giving_back = allocator::give_back(Arc::clone(&env.clock), allocator::OFTEN);
+    let _giving_back = env.spawn.spawn("memory", Box::pin(giving_back));
     let exits = Exits::open(data, Arc::clone(&disk), Arc::clone(&env.clock));
     watch_over(Arc::clone(&exits));
     let mut signals = signals(serve.exit_with_parent)?;

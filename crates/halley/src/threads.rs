@@ -61,8 +61,9 @@ impl Threads {
             .thread_name(name)
             .enable_all()
             .build()?;
+        let giving_back = allocator::give_back(Arc::clone(&env.clock), allocator::SELDOM);
         // It ends with the threads.
-        runtime.spawn(allocator::collect_here(Arc::clone(&env.clock)));
+        runtime.spawn(giving_back);
         Ok(Self(Some(runtime)))
     }
 
@@ -213,7 +214,7 @@ mod tests {
                 ..Env::system()
             };
             let _threads = start(&env).expect("a thread");
-            let wanted = (Some(name.to_owned()), allocator::COLLECT_EVERY);
+            let wanted = (Some(name.to_owned()), allocator::SELDOM);
             let mut sleeps = std::iter::from_fn(|| sleeps.recv_timeout(WITHIN).ok());
             assert!(sleeps.any(|sleep| sleep == wanted), "{name}");
         }
