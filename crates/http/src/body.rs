@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use halley_wire::{Code, Rejection};
 use http_body_util::BodyExt;
 use hyper::{
-    HeaderMap, Version,
+    HeaderMap,
     body::Body,
     header::{CONTENT_ENCODING, CONTENT_LENGTH},
     http::request::Parts,
@@ -18,7 +18,7 @@ use crate::{front::Front, pulse::Pulse, reject::Reject};
 pub(crate) async fn read(
     front: &Front,
     parts: &Parts,
-    mut body: impl Body<Data = Bytes, Error: Display> + Unpin,
+    body: impl Body<Data = Bytes, Error: Display> + Unpin,
 ) -> Result<Bytes, Reject> {
     let headers = &parts.headers;
     check_encoding(headers)?;
@@ -37,21 +37,16 @@ pub(crate) async fn read(
             None => std::future::pending().await,
         }
     };
-    let read = tokio::select! {
+    tokio::select! {
         biased;
-        read = collect(&mut body, limit) => read,
+        read = collect(body, limit) => read,
         // hyper, which asked for more, is not told yet.
         () = broken_off => Err(incomplete()),
         () = front.env().clock.sleep(time) => {
             let detail = format!("the body did not come within {} s", time.as_secs());
             Err(Reject::new(Code::RequestTimeout, detail).closing())
         }
-    }?;
-    // hyper ends the frames without an error where a client resets its stream with `NO_ERROR`.
-    if parts.version >= Version::HTTP_2 && !body.is_end_stream() {
-        return Err(incomplete());
     }
-    Ok(read)
 }
 
 fn incomplete() -> Reject {

@@ -88,7 +88,8 @@ pub(crate) fn notice(uri: &Uri) -> Option<HeaderValue> {
         return None;
     }
     meters::note_notice("parameter");
-    HeaderValue::from_str(&told.join("; ")).ok()
+    // As bytes, since a name may be written with more than ASCII.
+    HeaderValue::from_bytes(told.join("; ").as_bytes()).ok()
 }
 
 fn target_bytes(uri: &Uri) -> usize {

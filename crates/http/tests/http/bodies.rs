@@ -6,7 +6,7 @@ use tokio::net::TcpStream;
 
 use crate::harness::Node;
 
-/// `destroy()` in Node's `http2` aborts a request with `NO_ERROR`, which hyper reports as the end of its body.
+/// `destroy()` in Node's `http2` aborts a request with `NO_ERROR`, which is not the end of its body.
 #[tokio::test]
 async fn an_upload_that_is_aborted_by_http_2_is_not_stored() {
     let node = Node::start().await;

@@ -421,6 +421,11 @@ async fn refusals_have_a_date_and_odd_parameters_a_notice() {
         "unknown parameter \"sinse\" ignored, did you mean \"since\"?; unknown parameter \"Limit\" ignored, did you \
          mean \"limit\"?"
     );
+    let answer = node.get("/v1/poll/a?wait=0&sincé=x", "").await;
+    assert_eq!(
+        answer.header("halley-notice"),
+        "unknown parameter \"sincé\" ignored, did you mean \"since\"?"
+    );
     let answer = node.get("/v1/poll/a?wait=0&_=17&utm=1", "").await;
     assert_eq!(answer.header("halley-notice"), "");
     let form = "content-type: multipart/form-data; boundary=x\r\n";
