@@ -7,6 +7,7 @@
 //! what it does.
 
 mod loads;
+mod symbols;
 
 use std::{
     fs,
@@ -27,8 +28,6 @@ const PROFILE: &str = "image";
 /// The variable by which cargo takes flags for rustc that may hold spaces, and what stands between them.
 const ENCODED_FLAGS: &str = "CARGO_ENCODED_RUSTFLAGS";
 const FLAG_SEPARATOR: &str = "\x1f";
-/// Names of tables, which neither a panic nor a profile shows. With them the guided program is too large for an image.
-const UNREAD_SYMBOLS: [&str; 2] = ["GCC_except_table*", "*__CALLSITE*"];
 /// What is said where the compiler cannot be guided.
 const WITHOUT: &str = "no guided build; `cargo build --profile image` builds without counts";
 
@@ -54,6 +53,7 @@ pub(crate) fn unguided(system: &str, programs: &[&str]) -> anyhow::Result<PathBu
 pub(crate) fn guided(system: &str, programs: &[&str]) -> anyhow::Result<PathBuf> {
     let profdata = llvm_tool("llvm-profdata").context(WITHOUT)?;
     let objcopy = llvm_tool("llvm-objcopy").context(WITHOUT)?;
+    let nm = llvm_tool("llvm-nm").context(WITHOUT)?;
     let folder = target().join("program");
     let _alone = lock(&folder)?;
     let counting = cargo_build(system, &["halley"], &folder, Some("-Cprofile-generate"))?;
@@ -62,10 +62,7 @@ pub(crate) fn guided(system: &str, programs: &[&str]) -> anyhow::Result<PathBuf>
     let guided = format!("-Cprofile-use={}", counts.display());
     let built = cargo_build(system, programs, &target(), Some(&guided))?;
     for program in programs {
-        let mut strip = Command::new(&objcopy);
-        strip.arg("--wildcard");
-        strip.args(UNREAD_SYMBOLS.map(|names| format!("--strip-symbol={names}")));
-        run(strip.arg(built.join(program)))?;
+        symbols::shorten(&built.join(program), &nm, &objcopy, &folder)?;
     }
     Ok(built)
 }
