@@ -18,6 +18,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// How often a thread for browsers gives memory back.
 pub(crate) const OFTEN: Duration = Duration::from_secs(2);
 /// How often one of replication or gRPC does. Seldom, since publishes wait meanwhile: 50 ms for some hundred megabytes.
+/// It is no multiple of [`OFTEN`], so that a thread for browsers has mostly done that work.
 pub(crate) const SELDOM: Duration = Duration::from_secs(11);
 /// A thread that has more pages than this for a size of blocks takes none back.
 const PAGES_TAKEN_BACK_MAX: c_long = 2;

@@ -1,6 +1,6 @@
 //! When a node opens its catalogue: before its log, or behind it where room is short.
 //!
-//! sled allocates 27 MB of zeros and hardly uses them. They take no memory, unless the allocator has to clear pages for them that
+//! sled allocates some 20 MB of zeros for histograms. They take no memory, unless the allocator has to clear pages for them that
 //! were used before, as they are by reading the log. But opening the log frees its spare segment.
 //!
 //! Invariant: the catalogue is kept in memory only if it could not be opened behind the log.
