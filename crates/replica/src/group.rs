@@ -50,7 +50,7 @@ use crate::{
         network::Links,
         unwritten::Unwritten,
     },
-    room::Bookings,
+    room::{Allowance, Bookings},
 };
 
 use leadership::{Heard, Leadership};
@@ -83,6 +83,7 @@ pub(crate) struct Ground {
     pub(crate) fatal: Fatal,
     /// The disk takes nothing more from leaders: the log would fail, and with it the node.
     pub(crate) brim: Arc<AtomicBool>,
+    pub(crate) allowance: Arc<Allowance>,
     pub(crate) bookings: Bookings,
 }
 

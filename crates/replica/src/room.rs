@@ -13,9 +13,11 @@ use halley_env::{Disk, DiskLock, Space, is_full};
 
 use crate::{DiskBounds, StartError, limits::CALM_FREE_BYTES};
 
+mod allowance;
 mod bookings;
 mod scarce;
 
+pub(crate) use allowance::Allowance;
 pub(crate) use bookings::{Booking, Bookings};
 use scarce::Scarce;
 pub(crate) use scarce::Seen;

@@ -48,6 +48,11 @@ impl Group {
         }
     }
 
+    /// Bytes of entries that wait for this node's disk.
+    pub(crate) fn unwritten_bytes(&self) -> u64 {
+        self.unwritten.bytes()
+    }
+
     /// Whether this node's disk has held entries back since the last call.
     pub(crate) fn has_waited_for_disk(&self) -> bool {
         self.unwritten.was_full()

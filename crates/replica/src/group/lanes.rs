@@ -27,14 +27,16 @@ impl Group {
     ) -> BoxStream<'static, Bytes> {
         let (brim, ticks) = (Arc::clone(&self.ground.brim), self.ticks.clone());
         let leadership = Arc::clone(&self.leadership);
+        let allowance = Arc::clone(&self.ground.allowance);
         let requests = up.scan((), move |(), message| {
             let room = !brim.load(Ordering::Acquire);
             let request = message.ok().filter(|_| room).and_then(|bytes| {
                 ticks.note_heard();
+                let length = bytes.len() as u64;
                 let form: AppendForm = message::decode("append", bytes).ok()?;
                 let request = AppendEntriesRequest::<Types>::from(form);
                 leadership.note_append(request.vote);
-                Some(request)
+                (request.entries.is_empty() || allowance.take(length)).then_some(request)
             });
             std::future::ready(request)
         });

@@ -15,7 +15,12 @@ use halley_store::GroupId;
 
 use super::{Node, begin::META, copying::Copying, held};
 use crate::{
-    group::Group, limits, meta::MetaCommand, raft::machine::away, room::Fill, shard::Shard,
+    group::Group,
+    limits,
+    meta::MetaCommand,
+    raft::machine::away,
+    room::{Fill, Seen},
+    shard::Shard,
 };
 
 /// What the groups' logs were asked to let go when they were looked at last.
@@ -80,6 +85,10 @@ impl Node {
         };
         let was_full = self.full.load(Ordering::Acquire);
         room.skip(self.steps_of_a_look() - 1);
+        // Read before the look, so that nothing that is written meanwhile counts as room.
+        let renew = self.ground.allowance.renewing();
+        let unwritten = self.groups().iter().map(|it| it.unwritten_bytes()).sum();
+        let in_files = self.ground.wal.room();
         let looking = move || (room.look(was_full), room);
         let (looked, room) = away(self.env.spawn.as_ref(), looking).await;
         *held(&self.room) = Some(room);
@@ -89,6 +98,10 @@ impl Node {
                 return self.notice("disk", format!("the disk cannot be looked at: {error}"));
             }
         };
+        renew(
+            self.room_for_entries(seen, in_files)
+                .saturating_sub(unwritten),
+        );
         metrics::gauge!("halley_disk_free_bytes").set(seen.free as f64);
         if let Some(inodes) = seen.inodes {
             metrics::gauge!("halley_disk_free_inodes").set(inodes as f64);
@@ -121,6 +134,15 @@ impl Node {
         }
         let relieved = self.others_have_room().await;
         self.relieved.store(relieved, Ordering::Release);
+    }
+
+    /// Bytes of leaders' entries that fit in what was `seen` and what is unused `in_files` of the log. A part is left for purges,
+    /// votes and the unused ends of segments.
+    fn room_for_entries(&self, mut seen: Seen, in_files: u64) -> u64 {
+        seen.free = seen.free.saturating_sub(self.ground.bookings.bytes());
+        let segment = self.config.keeping.segment_bytes.max(1);
+        let room = seen.room_for_entries(in_files, segment);
+        room.saturating_sub(room.max(segment) / limits::RESERVED_PART_OF_SEGMENT)
     }
 
     /// Whether another replica may store what this one cannot.

@@ -31,8 +31,12 @@ impl Unwritten {
         Counted(Arc::clone(self), bytes)
     }
 
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Acquire)
+    }
+
     pub(crate) fn is_full(&self) -> bool {
-        self.bytes.load(Ordering::Acquire) >= UNWRITTEN_BYTES_MAX
+        self.bytes() >= UNWRITTEN_BYTES_MAX
     }
 
     /// Whether it was full at some time since the last call.

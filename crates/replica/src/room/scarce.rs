@@ -43,8 +43,20 @@ impl Seen {
             _ if self.by_quota == Fill::Brim => 0,
             _ if self.by_inodes == Fill::Brim => in_its_files,
             None | Some(Scarce::Quota { .. }) => u64::MAX,
-            Some(_) => in_its_files.max(self.free - self.free % segment),
+            Some(_) => self.room_by_bytes(in_its_files, segment),
         }
+    }
+
+    /// The same for what leaders send, which can be more than the threshold from one look to the next.
+    pub(crate) fn room_for_entries(&self, in_its_files: u64, segment: u64) -> u64 {
+        match self.scarce {
+            None => self.room_by_bytes(in_its_files, segment),
+            Some(_) => self.room_for_log(in_its_files, segment),
+        }
+    }
+
+    fn room_by_bytes(&self, in_its_files: u64, segment: u64) -> u64 {
+        in_its_files.clamp(self.free - self.free % segment, self.free)
     }
 
     /// Takes `fill` for the whole when it is worse, and why.

@@ -308,3 +308,24 @@ async fn the_ballast_gives_way_to_the_end_of_a_leaders_snapshot() {
     assert_eq!(cluster.net.snapshots(&cluster.address(LATE)), 1);
     cluster.assert_nobody_ended();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_catches_up_takes_no_more_entries_than_fit() {
+    // From just above the brim to just above the threshold.
+    for free in [300_000, 700_000, 1_100_000] {
+        let mut cluster = keeping(110, 3, 1);
+        (cluster.keeping.snapshot_bytes, cluster.disk.free_min) = (1 << 30, 1_000_000);
+        cluster.start_all().await;
+        cluster.served(LATE).await;
+        cluster.stop(LATE).await;
+        publish_to_each(&cluster, 150, EVENT_BYTES).await;
+        fill(&cluster.places[LATE].disk, free);
+        cluster.start(LATE).await;
+        tokio::time::sleep(Duration::from_secs(20)).await;
+        cluster.assert_nobody_ended();
+
+        cluster.places[LATE].disk.set_capacity(1 << 40);
+        cluster.served(LATE).await;
+        assert_eq!(cluster.net.snapshots(&cluster.address(LATE)), 0);
+    }
+}

@@ -1,0 +1,56 @@
+//! How many bytes of entries a node may take from leaders until its next look at the disk. A follower that catches up takes them
+//! as fast as they come, and could fill a small disk between two looks.
+//!
+//! Invariant: what is taken during a look counts against the room that this look finds.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// Of one disk. Both figures count from the node's start.
+#[derive(Debug)]
+pub(crate) struct Allowance {
+    taken: AtomicU64,
+    limit: AtomicU64,
+}
+
+impl Default for Allowance {
+    fn default() -> Self {
+        Self {
+            taken: AtomicU64::new(0),
+            limit: AtomicU64::new(u64::MAX),
+        }
+    }
+}
+
+impl Allowance {
+    /// Takes `bytes`, if they are left.
+    pub(crate) fn take(&self, bytes: u64) -> bool {
+        let limit = self.limit.load(Relaxed);
+        let add = |taken: u64| taken.checked_add(bytes).filter(|sum| *sum <= limit);
+        self.taken.fetch_update(Relaxed, Relaxed, add).is_ok()
+    }
+
+    /// A look begins; what to call with the bytes that it finds room for.
+    pub(crate) fn renewing(&self) -> impl FnOnce(u64) {
+        let before = self.taken.load(Relaxed);
+        move |room| self.limit.store(before.saturating_add(room), Relaxed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_comes_during_a_look_counts_against_what_it_finds() {
+        let allowance = Allowance::default();
+        assert!(allowance.take(1_000));
+        let renew = allowance.renewing();
+        assert!(allowance.take(30));
+        renew(100);
+        assert!(!allowance.take(71));
+        assert!(allowance.take(70));
+        let renew = allowance.renewing();
+        renew(0);
+        assert!(!allowance.take(1));
+    }
+}
