@@ -11,6 +11,7 @@ mod reading;
 mod refused_candidate;
 mod replacing;
 mod upkeep;
+mod watching;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,10 +27,9 @@ use bytes::Bytes;
 use halley_env::{Clock, Env, Task};
 use halley_store::{GroupId, Snapshots, Wal};
 use openraft::{
-    Config, EmptyNode, Raft, ServerState, SnapshotPolicy, StepDownPolicy,
-    async_runtime::WatchReceiver as _,
+    Config, EmptyNode, Raft, SnapshotPolicy, StepDownPolicy,
     errors::{ClientWriteError, RaftError},
-    raft::{AppendEntriesRequest, ClientWriteResult, StreamAppendResult, TransferLeaderRequest},
+    raft::{AppendEntriesRequest, ClientWriteResult, TransferLeaderRequest},
 };
 use tokio::sync::oneshot;
 
@@ -40,9 +40,8 @@ use crate::{
     limits,
     question::{Ask, Say},
     raft::{
-        Answer, LeaderId, LogId, Payload, Runtime, Ticks, Told, Types,
+        Answer, Payload, Runtime, Told, Types,
         answered::Answered,
-        confirmed::Confirmed,
         lagging::Lagging,
         log::GroupLog,
         machine::{GroupState, Machine, SnapshotRoom, described},
@@ -57,15 +56,6 @@ use leadership::{Heard, Leadership};
 pub(crate) use upkeep::Standing;
 
 type OwnRaft = Raft<Types, GroupState>;
-
-/// Where a conflict lies that names no place: before every entry.
-const NOWHERE: LogId = LogId {
-    leader_id: LeaderId {
-        term: 0,
-        node_id: 0,
-    },
-    index: 0,
-};
 
 /// What all groups of a node share.
 #[derive(Clone)]
@@ -107,11 +97,9 @@ pub(crate) struct Group {
     stands: AtomicBool,
     refused_candidate: refused_candidate::RefusedCandidate,
     closing: Arc<AtomicBool>,
-    ticks: Ticks,
     growth: Mutex<growth::Growth>,
     lagging: Arc<Lagging>,
     answered: Arc<Answered>,
-    confirmed: Arc<Confirmed>,
     unwritten: Arc<Unwritten>,
     watcher: Mutex<Option<Task>>,
     pub(crate) machine: Arc<dyn Machine>,
@@ -130,8 +118,9 @@ fn config(name: &str, timing: Timing) -> Config {
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     Config {
         cluster_name: name.to_owned(),
-        // Asked for at the second tick: a whole interval would have just not passed by then.
-        heartbeat_interval: ms(timing.heartbeat * 9 / 10),
+        heartbeat_interval: ms(timing.heartbeat),
+        // Heartbeats are asked for: see `watching`.
+        enable_tick: false,
         election_timeout_min: ms(timing.election_min),
         election_timeout_max: ms(timing.election_max),
         enable_pre_vote: Some(true),
@@ -174,11 +163,10 @@ impl Group {
             more,
             Arc::clone(&lagging),
             log.clone(),
-            Arc::clone(&env.clock),
-            Arc::clone(&env.spawn),
+            env,
+            ground.timing,
         );
         let answered = Arc::clone(&links.answered);
-        let confirmed = Arc::clone(&links.confirmed);
         let snapshots = ground.snapshots.clone();
         if let Some(newest) = snapshots.newest(id) {
             let told = |error: std::io::Error| format!("{name}: {error}");
@@ -192,19 +180,12 @@ impl Group {
         let config = config(&name, ground.timing).validate();
         let config = Arc::new(config.map_err(|error| error.to_string())?);
         let starting = Raft::new(ground.me.get(), config, links, log, state);
-        let Timing {
-            heartbeat,
-            election_min,
-            ..
-        } = ground.timing;
-        let ticks = Ticks::new(env.clock.as_ref(), heartbeat, election_min);
-        let starting = Runtime::ticking(ticks.clone(), starting);
         let raft: OwnRaft = Box::pin(Runtime::within(env.rng.next_u64(), starting))
             .await
             .map_err(|error| format!("{name}: {error}"))?;
         let leadership = Arc::new(Leadership::new(ground.me));
         let closing = Arc::default();
-        let watching = watch(
+        let watching = watching::watch(
             raft.clone(),
             name.clone(),
             Arc::clone(&leadership),
@@ -221,11 +202,9 @@ impl Group {
             stands: AtomicBool::new(false),
             refused_candidate: refused_candidate::RefusedCandidate::default(),
             closing,
-            ticks,
             growth: Mutex::default(),
             lagging,
             answered,
-            confirmed,
             unwritten,
             watcher: Mutex::new(Some(watcher)),
             machine,
@@ -297,7 +276,8 @@ impl Group {
 
     /// For how long no leader has said anything to this node, if it does not lead itself.
     pub(crate) fn silence_of_leaders(&self) -> Duration {
-        self.ticks.silence()
+        let appended_at = self.leadership.heard().appended_at;
+        self.clock().monotonic().saturating_sub(appended_at)
     }
 
     /// Whether this node has led or heard a leader lately, and so expects to hear of the next one as soon as there is one.
@@ -362,20 +342,14 @@ impl Group {
     /// Answers a peer's question; whether votes may be given is the caller's to know.
     pub(crate) async fn answer(&self, ask: Ask) -> Say {
         match ask {
-            Ask::Vote(form) => match self.within(self.raft.vote(form.into())).await {
-                Ok(voted) => Say::Voted(voted.into()),
-                Err(error) => Say::Refused(error.to_string()),
-            },
-            Ask::PreVote(form) => self.answer_pre_vote(form.into()).await,
+            Ask::Vote(form) => self.answer_vote(form).await,
+            Ask::PreVote(form) => self.answer_pre_vote(form).await,
             Ask::Heartbeat(form) => {
-                self.ticks.note_heard();
                 let request: AppendEntriesRequest<Types> = form.into();
-                let last = request.entries.last().map(|entry| entry.log_id);
-                let (prev, last) = (request.prev_log_id, last.or(request.prev_log_id));
+                let now = self.clock().monotonic();
+                self.leadership.note_append(request.vote, now);
                 match self.within(self.raft.append_entries(request)).await {
-                    Ok(answer) => {
-                        let appended: StreamAppendResult<Types> =
-                            answer.into_stream_result(prev.or(Some(NOWHERE)), last);
+                    Ok(appended) => {
                         let form = AppendedForm::from(appended);
                         let process = self.ground.asker.process();
                         Say::Appended(form.by(process, self.machine.is_read()))
@@ -444,38 +418,5 @@ impl Group {
         if let Some(watcher) = watcher {
             watcher.stop().await;
         }
-    }
-}
-
-/// Tells who leads as it changes, and the end of the core.
-async fn watch(
-    raft: OwnRaft,
-    name: String,
-    leadership: Arc<Leadership>,
-    closing: Arc<AtomicBool>,
-    ground: Ground,
-) {
-    let mut metrics = raft.server_metrics();
-    let clock = &ground.env.clock;
-    loop {
-        let (vote, leader) = {
-            let seen = metrics.borrow_and_update();
-            let membership = seen.membership_config.membership();
-            // A leader of nobody else has no heartbeat to send and none to miss.
-            let is_only = membership.nodes().all(|(id, _)| *id == ground.me.get());
-            let is_alone = seen.state == ServerState::Leader && is_only;
-            raft.runtime_config().tick(!is_alone);
-            leadership.heard().voters = membership.voter_ids().filter_map(NodeId::new).collect();
-            let follows = seen.state != ServerState::Candidate;
-            (seen.vote, seen.current_leader.filter(|_| follows))
-        };
-        leadership.note_vote(vote, leader.and_then(NodeId::new), clock.monotonic());
-        if metrics.changed().await.is_err() {
-            leadership.note_vote(vote, None, clock.monotonic());
-            break;
-        }
-    }
-    if !closing.load(Ordering::Acquire) {
-        (ground.fatal)(format!("the Raft core of {name} has ended"));
     }
 }

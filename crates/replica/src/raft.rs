@@ -5,7 +5,6 @@
 
 pub(crate) mod answered;
 pub(crate) mod arriving;
-pub(crate) mod confirmed;
 mod flag;
 mod heartbeat;
 pub(crate) mod lagging;
@@ -17,7 +16,6 @@ mod ordered_watch;
 mod pauses;
 mod replicating;
 mod runtime;
-mod search;
 mod spare;
 mod told;
 mod unanswered;
@@ -29,11 +27,11 @@ use std::fmt;
 use bytes::Bytes;
 use halley_shard::Reply;
 use openraft::{
-    AnyError, EmptyNode, EntryPayload, RaftTypeConfig,
+    AnyError, ChangeMembers, EmptyNode, EntryPayload, RaftTypeConfig,
     impls::{InlineBatch, leader_id_adv},
 };
 
-pub(crate) use runtime::{Runtime, Ticks};
+pub(crate) use runtime::Runtime;
 pub(crate) use told::Told;
 
 use crate::meta::MetaReply;
@@ -42,10 +40,10 @@ pub(crate) type LeaderId = leader_id_adv::LeaderId<u64, u64>;
 pub(crate) type LogId = openraft::LogId<LeaderId>;
 pub(crate) type Vote = openraft::Vote<LeaderId>;
 pub(crate) type Membership = openraft::Membership<u64, EmptyNode>;
-pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, u64, EmptyNode>;
-pub(crate) type Content = EntryPayload<Payload, u64, EmptyNode>;
+pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
+pub(crate) type Content = EntryPayload<Payload, Membership>;
 pub(crate) type Entry = openraft::Entry<LeaderId, Content>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, EmptyNode>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
 
 /// openraft's types, made concrete.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -59,6 +57,8 @@ impl RaftTypeConfig for Types {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = ChangeMembers<u64, EmptyNode>;
     type Payload = Content;
     type Entry = Entry;
     type AsyncRuntime = Runtime;

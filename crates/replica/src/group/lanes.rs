@@ -25,17 +25,16 @@ impl Group {
         head: &LaneHead,
         up: Stream,
     ) -> BoxStream<'static, Bytes> {
-        let (brim, ticks) = (Arc::clone(&self.ground.brim), self.ticks.clone());
+        let (brim, clock) = (Arc::clone(&self.ground.brim), Arc::clone(self.clock()));
         let leadership = Arc::clone(&self.leadership);
         let allowance = Arc::clone(&self.ground.allowance);
         let requests = up.scan((), move |(), message| {
             let room = !brim.load(Ordering::Acquire);
             let request = message.ok().filter(|_| room).and_then(|bytes| {
-                ticks.note_heard();
                 let length = bytes.len() as u64;
                 let form: AppendForm = message::decode("append", bytes).ok()?;
                 let request = AppendEntriesRequest::<Types>::from(form);
-                leadership.note_append(request.vote);
+                leadership.note_append(request.vote, clock.monotonic());
                 (request.entries.is_empty() || allowance.take(length)).then_some(request)
             });
             std::future::ready(request)
@@ -51,13 +50,15 @@ impl Group {
                 .await
         };
         let answers = stream::once(opening).flatten();
-        let answers = answers.scan(None, move |said, answer| {
-            let form = answer.ok().map(AppendedForm::from);
-            let form = form.map(|form| form.by(process, machine.is_read()));
-            // Mostly of a message that only told what is committed.
-            let is_news = !only_news || form.is_some_and(|form| form.is_news_after(*said));
-            *said = form;
-            std::future::ready(form.map(|form| is_news.then(|| message::encode(&form))))
+        let answers = answers.scan(None, move |said: &mut Option<AppendedForm>, answer| {
+            let message = answer.ok().map(|answer| {
+                let form = AppendedForm::from(answer).by(process, machine.is_read());
+                // Mostly of a message that only told what is committed.
+                let is_news = !only_news || form.is_news_after(said.as_ref());
+                let form = said.insert(form);
+                is_news.then(|| message::encode(form))
+            });
+            std::future::ready(message)
         });
         answers.filter_map(std::future::ready).boxed()
     }

@@ -30,6 +30,8 @@ pub(super) struct Heard {
     vote: Option<Vote>,
     /// That of an append, while it is higher.
     higher: Option<Vote>,
+    /// When the last append came, of whichever leader.
+    pub(super) appended_at: Duration,
     /// Since when this node leads.
     pub(super) led_since: Option<Duration>,
     /// When it last ceased to.
@@ -77,8 +79,9 @@ impl Leadership {
     }
 
     /// An append with this `vote` has come.
-    pub(super) fn note_append(&self, vote: Vote) {
+    pub(super) fn note_append(&self, vote: Vote, now: Duration) {
         let mut heard = self.heard();
+        heard.appended_at = now;
         if Some(vote) > heard.higher.or(heard.vote) {
             heard.higher = Some(vote);
             drop(heard);
@@ -133,15 +136,15 @@ mod tests {
     fn the_higher_vote_names_the_likely_leader() {
         let leadership = led_by(2);
         let likely = || leadership.heard().likely_leader().map(NodeId::get);
-        leadership.note_append(Vote::new_committed(4, 3));
+        leadership.note_append(Vote::new_committed(4, 3), NOW);
         assert_eq!(likely(), Some(2), "the leader before is late");
-        leadership.note_append(Vote::new_committed(6, 3));
-        leadership.note_append(Vote::new_committed(5, 2));
+        leadership.note_append(Vote::new_committed(6, 3), NOW);
+        leadership.note_append(Vote::new_committed(5, 2), NOW);
         assert_eq!(likely(), Some(3));
         leadership.note_vote(Vote::new(6, 3), None, NOW);
         assert_eq!(likely(), Some(3), "Raft has yet to hear who has won");
         leadership.note_vote(Vote::new(7, 2), None, NOW);
-        leadership.note_append(Vote::new_committed(6, 3));
+        leadership.note_append(Vote::new_committed(6, 3), NOW);
         assert_eq!(likely(), None, "another election has begun");
     }
 

@@ -2,14 +2,14 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use openraft::raft::{TransferLeaderRequest, VoteRequest};
+use openraft::raft::TransferLeaderRequest;
 
 use super::Group;
 use crate::{
     identity::NodeId,
     limits,
     question::Say,
-    raft::{Types, Vote},
+    raft::{Vote, message::VoteRequestForm},
 };
 
 impl Group {
@@ -30,7 +30,7 @@ impl Group {
         let ends = clock.monotonic() + limits::STAND_FOR;
         while clock.monotonic() < ends {
             // Also of a leader that is back.
-            let is_heard = self.ticks.silence() < clock.monotonic().saturating_sub(began);
+            let is_heard = self.leadership.heard().appended_at > began;
             if is_heard || self.vote().await != Some(last) {
                 return;
             }
@@ -46,9 +46,21 @@ impl Group {
         }
     }
 
+    /// Answers a candidate.
+    pub(super) async fn answer_vote(&self, form: VoteRequestForm) -> Say {
+        let own = match form.transfer {
+            true => self.vote().await,
+            false => None,
+        };
+        match self.within(self.raft.vote(form.for_voter(own))).await {
+            Ok(voted) => Say::Voted(voted.into()),
+            Err(error) => Say::Refused(error.to_string()),
+        }
+    }
+
     /// Answers whether this node would vote for a candidate.
-    pub(super) async fn answer_pre_vote(&self, request: VoteRequest<Types>) -> Say {
-        match self.within(self.raft.pre_vote(request)).await {
+    pub(super) async fn answer_pre_vote(&self, form: VoteRequestForm) -> Say {
+        match self.within(self.raft.pre_vote(form.for_voter(None))).await {
             Ok(voted) => {
                 if !voted.vote_granted {
                     let voters = self.known_voters().len();

@@ -61,7 +61,10 @@ impl Group {
         let membership = effective.membership();
         Standing {
             voters: membership.voter_ids().filter_map(NodeId::new).collect(),
-            learners: membership.learner_ids().filter_map(NodeId::new).collect(),
+            learners: membership
+                .non_write_voter_ids()
+                .filter_map(NodeId::new)
+                .collect(),
             uncommitted: effective != &metrics.committed_membership_config,
             joint: membership.get_joint_config().len() > 1,
         }

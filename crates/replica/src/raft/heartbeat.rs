@@ -58,7 +58,8 @@ impl Heartbeats {
         loop {
             let answer = self.down.next().await.ok_or_else(ended)??;
             self.unanswered -= 1;
-            if self.unanswered == 0 {
+            // Planted: see docs/internals/planted-bugs.md.
+            if self.unanswered == 0 || cfg!(halley_bug = "old_answer_confirms_read") {
                 self.late = 0;
                 return message::decode("answer to a heartbeat", answer)
                     .map_err(|error| PeerError::NoAnswer(error.to_string()));

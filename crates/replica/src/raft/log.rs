@@ -91,13 +91,8 @@ impl GroupLog {
         Arc::clone(&self.committed)
     }
 
-    /// The index that the next entry gets.
-    pub(super) fn end(&self) -> u64 {
-        self.wal.state(self.group).next
-    }
-
     /// Place of the entry at `index`, if it is kept.
-    pub(super) fn place(&self, index: u64) -> io::Result<Option<LogId>> {
+    fn place(&self, index: u64) -> io::Result<Option<LogId>> {
         let entry = self.read(index..index + 1, 1)?.pop();
         Ok(entry.map(|entry| entry.log_id))
     }
@@ -349,4 +344,4 @@ impl RaftLogStorage<Types> for GroupLog {
 }
 
 #[cfg(test)]
-pub(super) mod tests;
+mod tests;

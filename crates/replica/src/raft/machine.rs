@@ -18,7 +18,7 @@ use openraft::{
 use tokio::sync::oneshot;
 
 use super::{
-    Answer, LeaderId, LogId, SnapshotMeta, StoredMembership, Types,
+    Answer, LeaderId, LogId, Membership, SnapshotMeta, StoredMembership, Types,
     message::{self, SnapshotForm},
 };
 use crate::{limits, malformed::Malformed};
@@ -54,7 +54,7 @@ pub(crate) trait Frozen: Send + Sync {
 
 /// `None` only from a [`Builder`] that found no room.
 pub(super) type SnapshotData = Option<SnapshotFile>;
-pub(super) type RaftSnapshot = Snapshot<LeaderId, u64, openraft::EmptyNode, SnapshotData>;
+pub(super) type RaftSnapshot = Snapshot<LeaderId, Membership, SnapshotData>;
 
 /// The file of a snapshot that Raft sends or installs.
 pub(super) fn file_of(data: SnapshotData) -> SnapshotFile {

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use openraft::{
     EmptyNode, EntryPayload,
     raft::{
-        AppendEntriesRequest, StreamAppendError, TransferLeaderRequest, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendError, AppendResult, ConflictHint, TransferLeaderRequest,
+        VoteRequest, VoteResponse,
     },
     vote::RaftLeaderId as _,
 };
@@ -219,7 +220,7 @@ impl From<AppendForm> for AppendEntriesRequest<Types> {
 }
 
 /// What became of entries: `matched` (absent: nothing), or why not.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+#[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct AppendedForm {
     #[prost(message, optional, tag = "1")]
     matched: Option<PlaceForm>,
@@ -233,6 +234,16 @@ pub(crate) struct AppendedForm {
     /// Nobody reads there: what is committed may be told together with the next entry.
     #[prost(bool, tag = "5")]
     pub(crate) is_unread: bool,
+    /// With a conflict. Where an earlier release leaves it out, the leader bisects its log.
+    #[prost(message, optional, tag = "6")]
+    log: Option<LogOutlineForm>,
+}
+
+/// Some places of a follower's log, the last of them its end. They say where to try next, and acknowledge nothing.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+struct LogOutlineForm {
+    #[prost(message, repeated, tag = "1")]
+    places: Vec<PlaceForm>,
 }
 
 impl AppendedForm {
@@ -247,19 +258,15 @@ impl AppendedForm {
 
     /// Whether the leader must hear this after the answer `before` it. That readers have gone can wait for the next entry: a
     /// publisher at a follower counts as one from each publish to its answer.
-    pub(crate) fn is_news_after(self, before: Option<Self>) -> bool {
+    pub(crate) fn is_news_after(&self, before: Option<&Self>) -> bool {
         before.is_none_or(|before| {
             let is_unread = before.is_unread || self.is_unread;
-            self != Self {
-                is_unread,
-                ..before
-            }
+            *self
+                != Self {
+                    is_unread,
+                    ..before.clone()
+                }
         })
-    }
-
-    /// Whether the follower knows of no later term than that of the message.
-    pub(crate) const fn accepts_leader(&self) -> bool {
-        self.higher.is_none()
     }
 
     /// The place up to which the follower has everything, where it says so.
@@ -269,20 +276,21 @@ impl AppendedForm {
     }
 }
 
-type StreamAppended = Result<Option<LogId>, StreamAppendError<Types>>;
-
-impl From<StreamAppended> for AppendedForm {
-    fn from(appended: StreamAppended) -> Self {
+impl From<AppendResult<Types>> for AppendedForm {
+    fn from(appended: AppendResult<Types>) -> Self {
         match appended {
             Ok(matched) => Self {
                 matched: matched.map(Into::into),
                 ..Self::default()
             },
-            Err(StreamAppendError::Conflict(conflict)) => Self {
-                conflict: Some(conflict.into()),
+            Err(AppendError::Conflict { log_id, hint }) => Self {
+                conflict: Some(log_id.into()),
+                log: hint.map(|hint| LogOutlineForm {
+                    places: hint.log_ids.into_iter().map(Into::into).collect(),
+                }),
                 ..Self::default()
             },
-            Err(StreamAppendError::HigherVote(vote)) => Self {
+            Err(AppendError::HigherVote(vote)) => Self {
                 higher: Some(vote.into()),
                 ..Self::default()
             },
@@ -290,13 +298,17 @@ impl From<StreamAppended> for AppendedForm {
     }
 }
 
-impl From<AppendedForm> for StreamAppended {
+impl From<AppendedForm> for AppendResult<Types> {
     fn from(form: AppendedForm) -> Self {
         if let Some(vote) = form.higher {
-            return Err(StreamAppendError::HigherVote(vote.into()));
+            return Err(AppendError::HigherVote(vote.into()));
         }
         if let Some(conflict) = form.conflict {
-            return Err(StreamAppendError::Conflict(conflict.into()));
+            let places = |log: LogOutlineForm| log.places.into_iter().map(Into::into).collect();
+            return Err(AppendError::Conflict {
+                log_id: conflict.into(),
+                hint: form.log.map(places).map(ConflictHint::new),
+            });
         }
         Ok(form.matched.map(Into::into))
     }
@@ -309,8 +321,9 @@ pub(crate) struct VoteRequestForm {
     pub(crate) vote: VoteForm,
     #[prost(message, optional, tag = "2")]
     pub(crate) last: Option<PlaceForm>,
+    /// The leader of the term before has handed over to the candidate.
     #[prost(bool, tag = "3")]
-    transfer: bool,
+    pub(crate) transfer: bool,
 }
 
 impl From<&VoteRequest<Types>> for VoteRequestForm {
@@ -318,15 +331,18 @@ impl From<&VoteRequest<Types>> for VoteRequestForm {
         Self {
             vote: request.vote.into(),
             last: request.last_log_id.map(Into::into),
-            transfer: request.leadership_transfer,
+            transfer: request.leadership_transfer_from.is_some(),
         }
     }
 }
 
-impl From<VoteRequestForm> for VoteRequest<Types> {
-    fn from(form: VoteRequestForm) -> Self {
-        let mut request = Self::new(form.vote.into(), form.last.map(Into::into));
-        request.leadership_transfer = form.transfer;
+impl VoteRequestForm {
+    /// The request as a voter takes it whose vote is `own`. Raft overlooks that a leader was heard only if the request names that
+    /// leader as the one who hands over. The message names none, so any of an earlier term counts.
+    pub(crate) fn for_voter(self, own: Option<Vote>) -> VoteRequest<Types> {
+        let mut request = VoteRequest::new(self.vote.into(), self.last.map(Into::into));
+        request.leadership_transfer_from =
+            own.filter(|own| self.transfer && own.leader_id.term < self.vote.term);
         request
     }
 }
@@ -428,29 +444,50 @@ mod tests {
 
     use super::*;
 
+    fn conflict(log_id: LogId, places: Option<Vec<LogId>>) -> AppendError<Types> {
+        let hint = places.map(ConflictHint::new);
+        AppendError::Conflict { log_id, hint }
+    }
+
     #[test]
-    fn only_a_follower_in_a_later_term_does_not_accept_its_leader() {
-        let place = LogId::new(LeaderId::new(1, 1), 7);
-        let answers: [StreamAppended; 3] = [
-            Ok(Some(place)),
-            Err(StreamAppendError::Conflict(place)),
-            Err(StreamAppendError::HigherVote(Vote::new(2, 3))),
-        ];
-        let accepted = answers.map(|answer| AppendedForm::from(answer).accepts_leader());
-        assert_eq!(accepted, [true, true, false]);
+    fn an_empty_log_is_told_from_one_that_the_follower_says_nothing_of() {
+        let place = |term, index| LogId::new(LeaderId::new(term, 1), index);
+        for places in [None, Some(vec![]), Some(vec![place(0, 0), place(2, 5)])] {
+            let answer = Err(conflict(place(3, 7), places));
+            let sent = encode(&AppendedForm::from(answer.clone()));
+            let form: AppendedForm = decode("answer", sent).unwrap();
+            assert!(form.acknowledged().is_none());
+            assert_eq!(AppendResult::from(form), answer);
+        }
+    }
+
+    #[test]
+    fn a_hand_over_passes_only_a_leader_of_an_earlier_term() {
+        let passes = |transfer, own_term| {
+            let (vote, last) = (Vote::new(6, 3).into(), None);
+            let form = VoteRequestForm {
+                vote,
+                last,
+                transfer,
+            };
+            let own = Some(Vote::new_committed(own_term, 2));
+            form.for_voter(own).leadership_transfer_from == own
+        };
+        assert!(passes(true, 5));
+        assert!(!passes(true, 6) && !passes(false, 5));
     }
 
     #[test]
     fn entries_and_readers_who_come_are_news_and_readers_who_go_are_not() {
         let answer = |index, is_read| {
-            let matched: StreamAppended = Ok(Some(LogId::new(LeaderId::new(1, 1), index)));
+            let matched: AppendResult<Types> = Ok(Some(LogId::new(LeaderId::new(1, 1), index)));
             AppendedForm::from(matched).by(Process(1), is_read)
         };
         for (was_read, is_read) in [(false, false), (false, true), (true, false), (true, true)] {
-            let before = Some(answer(7, was_read));
+            let before = answer(7, was_read);
             let have_come = is_read && !was_read;
-            assert_eq!(answer(7, is_read).is_news_after(before), have_come);
-            assert!(answer(8, is_read).is_news_after(before));
+            assert_eq!(answer(7, is_read).is_news_after(Some(&before)), have_come);
+            assert!(answer(8, is_read).is_news_after(Some(&before)));
             assert!(answer(7, is_read).is_news_after(None));
         }
     }

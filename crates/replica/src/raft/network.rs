@@ -3,6 +3,7 @@
 //! Invariant: answers of a stream come in the order of its requests; a stream that leaves a request unanswered
 //! for too long ends, so that its owner opens another.
 
+mod probing;
 mod snapshot;
 
 use std::{
@@ -11,11 +12,12 @@ use std::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
 use futures_util::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _, stream};
-use halley_env::{BoxFuture, Clock, Spawn};
+use halley_env::{BoxFuture, Clock, Env, Spawn};
 use halley_store::GroupId;
 use openraft::{
     EmptyNode, RaftNetworkFactory, RaftNetworkV2,
@@ -23,16 +25,14 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{Backoff, RPCOption},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-        TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
-        VoteResponse,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderError,
+        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 
 use super::{
     Types, Vote,
     answered::Answered,
-    confirmed::{Confirmed, StreamConfirmations},
     heartbeat::Heartbeats,
     lagging::Lagging,
     log::GroupLog,
@@ -40,13 +40,12 @@ use super::{
     message::{self, AppendForm, AppendedForm},
     pauses::Pauses,
     replicating::{Readers, together},
-    search::{Next, Search},
     spare::{Committed, Spare},
     unanswered::Unanswered,
     voting::Voting,
 };
 use crate::{
-    PeerError,
+    PeerError, Timing,
     admission::LogMark,
     asker::Asker,
     identity::NodeId,
@@ -67,8 +66,9 @@ pub(crate) struct Links {
     log: GroupLog,
     clock: Arc<dyn Clock>,
     spawn: Arc<dyn Spawn>,
+    /// How long the answer to a heartbeat is waited for.
+    heartbeat_within: Duration,
     pub(crate) answered: Arc<Answered>,
-    pub(crate) confirmed: Arc<Confirmed>,
     /// By follower.
     readers: BTreeMap<u64, Arc<Readers>>,
 }
@@ -80,8 +80,8 @@ impl Links {
         more: Arc<AtomicBool>,
         lagging: Arc<Lagging>,
         log: GroupLog,
-        clock: Arc<dyn Clock>,
-        spawn: Arc<dyn Spawn>,
+        env: &Env,
+        timing: Timing,
     ) -> Self {
         Self {
             asker,
@@ -89,10 +89,12 @@ impl Links {
             more,
             lagging,
             log,
-            clock,
-            spawn,
+            clock: Arc::clone(&env.clock),
+            spawn: Arc::clone(&env.spawn),
+            // From a distant site it comes after the next heartbeat is due. That one is still in time: nobody stands within
+            // `election_max`.
+            heartbeat_within: timing.election_min,
             answered: Arc::default(),
-            confirmed: Arc::default(),
             readers: BTreeMap::new(),
         }
     }
@@ -109,15 +111,21 @@ impl RaftNetworkFactory<Types> for Links {
             more: Arc::clone(&self.more),
             lagging: Arc::clone(&self.lagging),
             answered: Arc::clone(&self.answered),
-            confirmed: Arc::clone(&self.confirmed),
             voting: self.log.voting(),
             committed: self.log.committed(),
             pauses: Pauses::default(),
-            search: Search::new(self.log.clone()),
             clock: Arc::clone(&self.clock),
             spawn: Arc::clone(&self.spawn),
             readers: Arc::clone(self.readers.entry(target).or_default()),
             heartbeats: Mutex::default(),
+            beat_within: limits::APPEND_ANSWER_MAX,
+        }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, node: &EmptyNode) -> Link {
+        Link {
+            beat_within: self.heartbeat_within,
+            ..self.new_client(target, node).await
         }
     }
 }
@@ -131,21 +139,21 @@ pub(crate) struct Link {
     more: Arc<AtomicBool>,
     lagging: Arc<Lagging>,
     answered: Arc<Answered>,
-    confirmed: Arc<Confirmed>,
     voting: Arc<Voting>,
     committed: Arc<Committed>,
     pauses: Pauses,
-    search: Search,
     clock: Arc<dyn Clock>,
     spawn: Arc<dyn Spawn>,
     /// Whether anybody reads there; heartbeats have a way of their own, and tell it too.
     readers: Arc<Readers>,
     /// Open once this way has had a heartbeat.
     heartbeats: Mutex<Option<Heartbeats>>,
+    /// How long an answer on that stream is waited for. Raft sends nothing more on this way meanwhile, and has no deadline.
+    beat_within: Duration,
 }
 
 type Rpc<T> = Result<T, RPCError<Types>>;
-type Appended = Result<StreamAppendResult<Types>, RPCError<Types>>;
+type Appended = Rpc<AppendResult<Types>>;
 
 /// A peer that does not answer is left alone for a while, whatever the reason.
 fn rpc_error(error: &PeerError) -> RPCError<Types> {
@@ -168,20 +176,13 @@ impl Link {
     }
 
     /// What is done with each answer on a stream of entries.
-    fn noting_answers(
-        &self,
-        spare: Arc<Spare>,
-        confirming: Arc<StreamConfirmations>,
-    ) -> impl Fn(AppendedForm) + use<> {
+    fn noting_answers(&self, spare: Arc<Spare>) -> impl Fn(&AppendedForm) + use<> {
         let readers = Arc::clone(&self.readers);
         let (asker, target, group) = (self.asker.clone(), self.target, self.group);
-        move |form: AppendedForm| {
+        move |form: &AppendedForm| {
             readers.note(form.is_unread);
             spare.note_answered(form.acknowledged().map(Into::into));
-            if let Some(place) = form.acknowledged() {
-                confirming.note_answered(place.index);
-            }
-            noted(&asker, target, group, &form);
+            noted(&asker, target, group, form);
         }
     }
 
@@ -222,12 +223,13 @@ impl Link {
         }
     }
 
-    /// The next answer of an append stream.
+    /// The next answer of an append stream; none for long is its end, once its requests are `exhausted`.
     async fn answer(
         clock: &dyn Clock,
         down: &mut crate::Stream,
         unanswered: &Unanswered,
-        note: impl Fn(AppendedForm),
+        exhausted: &AtomicBool,
+        note: impl Fn(&AppendedForm),
     ) -> Option<Appended> {
         loop {
             // What is sent meanwhile has its own time.
@@ -239,6 +241,9 @@ impl Link {
                 biased;
                 next = down.next() => next,
                 () = clock.sleep(left()) => {
+                    if unanswered.since().is_none() && exhausted.load(Ordering::Acquire) {
+                        return None;
+                    }
                     if !left().is_zero() {
                         continue;
                     }
@@ -248,8 +253,8 @@ impl Link {
             let answer = next?.and_then(appended);
             return Some(match answer {
                 Ok(form) => {
-                    note(form);
-                    let appended: StreamAppendResult<Types> = form.into();
+                    note(&form);
+                    let appended: AppendResult<Types> = form.into();
                     if let Ok(matched) = &appended {
                         unanswered.note_answered(*matched, clock.monotonic());
                     }
@@ -279,61 +284,31 @@ impl Link {
         *self.kept() = None;
         let head = message::encode(&self.head());
         let (up, answered_by) = Heartbeats::new(head);
-        // Raft stops waiting here where the line is too slow for any answer to count. The follower then hears nothing, and
-        // may elect a leader that is nearer.
+        // The time is up here where the line is too slow for any answer to count. The follower then hears nothing, and may
+        // elect a leader that is nearer.
         let opened = answered_by(self.open(Lane::Append, up).await?);
         let answer = self.kept().insert(opened).beat(message).await;
         answer.inspect_err(|_| *self.kept() = None)
     }
 
     /// The answer to a `request` that is all of its stream, unless its entries have to be sent. Raft sends each heartbeat so, and
-    /// each step of its [search](super::search).
+    /// each [probe](probing).
     async fn without_entries(
         &mut self,
         request: &mut AppendEntriesRequest<Types>,
     ) -> Option<Appended> {
-        if request.entries.is_empty() {
-            let reads = self.confirmed.reads_before(request);
-            let answer = self.beat(request).await.inspect(|form| self.note(form));
-            if answer.as_ref().is_ok_and(AppendedForm::accepts_leader) {
-                self.confirmed.note(self.target, reads);
-            }
-            return Some(answer.map(Into::into).map_err(|error| rpc_error(&error)));
+        if !request.entries.is_empty() {
+            let answer = self.ask_before(request).await.transpose()?;
+            let answer = answer.map_err(|error| rpc_error(&error));
+            return told(Some(answer), &self.lagging, false);
         }
-        let answer = match self.search.next(request).await {
-            Next::Tell(place) => Some(Ok(Ok(Some(place)))),
-            Next::Ask(questions) => match self.ask_about(&questions).await {
-                Ok(answers) => self.search.answer(request, answers).map(Ok),
-                Err(error) => Some(Err(rpc_error(&error))),
-            },
-            Next::Send => return None,
+        let late = self.clock.sleep(self.beat_within);
+        let answer = tokio::select! {
+            biased;
+            answer = self.beat(request) => answer.inspect(|form| self.note(form)),
+            () = late => Err(PeerError::NoAnswer("a heartbeat was left unanswered".into())),
         };
-        told(answer, &self.lagging, false)
-    }
-
-    /// The answers to appends without entries, up to the first refusal.
-    async fn ask_about(
-        &self,
-        questions: &[AppendEntriesRequest<Types>],
-    ) -> Result<Vec<StreamAppendResult<Types>>, PeerError> {
-        let mut up = vec![message::encode(&self.head())];
-        up.extend(
-            questions
-                .iter()
-                .map(|it| message::encode(&AppendForm::from(it))),
-        );
-        let down = self.open(Lane::Append, stream::iter(up).boxed()).await?;
-        let late = self.clock.sleep(limits::APPEND_ANSWER_MAX);
-        let mut down = down.take(questions.len()).take_until(late);
-        let mut answers = Vec::new();
-        while answers.last().is_none_or(Result::is_ok)
-            && let Some(answer) = down.next().await
-        {
-            let form = appended(answer?)?;
-            self.note(&form);
-            answers.push(form.into());
-        }
-        Ok(answers)
+        Some(answer.map(Into::into).map_err(|error| rpc_error(&error)))
     }
 }
 
@@ -379,18 +354,11 @@ impl RaftNetworkV2<Types> for Link {
         &mut self,
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<Types>> {
-        let last = request.entries.last().map(|entry| entry.log_id);
-        let last = last.or(request.prev_log_id);
+    ) -> Appended {
         match self.ask(Ask::Heartbeat((&request).into()), &option).await? {
             Say::Appended(form) => {
                 self.note(&form);
-                let appended: StreamAppendResult<Types> = form.into();
-                Ok(match appended {
-                    Ok(matched) if matched == last => AppendEntriesResponse::Success,
-                    Ok(matched) => AppendEntriesResponse::PartialSuccess(matched),
-                    Err(error) => Err(error).into(),
-                })
+                Ok(form.into())
             }
             _ => self.unexpected(),
         }
@@ -408,7 +376,6 @@ impl RaftNetworkV2<Types> for Link {
         Box::pin(async move {
             let unanswered = Arc::new(Unanswered::default());
             let (sent, now) = (Arc::clone(&unanswered), Arc::clone(&self.clock));
-            // Raft waits in here before it asks a peer again that was out of reach: nothing is opened before.
             let Some(mut request) = input.next().await else {
                 let nothing: BoxStream<'s, Appended> = Box::pin(stream::empty());
                 return Ok(nothing);
@@ -420,7 +387,6 @@ impl RaftNetworkV2<Types> for Link {
                 let answers: BoxStream<'s, Appended> = Box::pin(stream::iter([Ok(answer?)]));
                 return Ok(answers);
             }
-            self.search.forget();
             let input = stream::iter([request])
                 .chain(stream::iter(second.flatten()))
                 .chain(input);
@@ -428,13 +394,7 @@ impl RaftNetworkV2<Types> for Link {
             let (more, clock) = (Arc::clone(&self.more), Arc::clone(&self.clock));
             let spare = Arc::new(Spare::new(Arc::clone(&self.committed)));
             let input = together(input, more, readers, Arc::clone(&spare), clock);
-            let confirming = Arc::new(StreamConfirmations::new(
-                Arc::clone(&self.confirmed),
-                self.target,
-            ));
-            let to_confirm = Arc::clone(&confirming);
             let requests = input.map(move |request| {
-                to_confirm.note_sent(&request);
                 sent.note_sent(&request, now.monotonic());
                 message::encode(&AppendForm::from(&request))
             });
@@ -451,12 +411,13 @@ impl RaftNetworkV2<Types> for Link {
             let opened = self.open(Lane::Append, up).await;
             let down = opened.map_err(|error| rpc_error(&error))?;
             let clock = Arc::clone(&self.clock);
-            let note = self.noting_answers(spare, confirming);
+            let note = self.noting_answers(spare);
             let lagging = Arc::clone(&self.lagging);
             let state = Some((down, unanswered, clock, note, exhausted, lagging));
             let answers = stream::unfold(state, async |state| {
                 let (mut down, unanswered, clock, note, exhausted, lagging) = state?;
-                let answer = Self::answer(clock.as_ref(), &mut down, &unanswered, &note).await;
+                let answer =
+                    Self::answer(clock.as_ref(), &mut down, &unanswered, &exhausted, &note).await;
                 let answer = told(answer, &lagging, exhausted.load(Ordering::Acquire))?;
                 let goes_on = matches!(answer, Ok(Ok(_)));
                 Some((

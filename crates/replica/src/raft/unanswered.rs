@@ -72,7 +72,7 @@ impl Unanswered {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use openraft::{EntryPayload, vote::RaftLeaderId as _};
 
     use super::*;
@@ -83,7 +83,7 @@ pub(super) mod tests {
     }
 
     /// With `entries` new ones behind `prev`.
-    pub(in crate::raft) fn request(prev: Option<u64>, entries: u64) -> AppendEntriesRequest<Types> {
+    fn request(prev: Option<u64>, entries: u64) -> AppendEntriesRequest<Types> {
         let first = prev.map_or(0, |prev| prev + 1);
         let entry = |index| Entry {
             log_id: place(index),

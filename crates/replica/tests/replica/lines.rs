@@ -179,6 +179,34 @@ async fn a_new_leader_sends_no_entries_that_its_follower_has() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_follower_that_missed_an_election_is_sent_only_what_it_lacks() {
+    let mut cluster = Cluster::new(5, 132);
+    cluster.shards = 1;
+    cluster.start_all().await;
+    for node in 0..5 {
+        cluster.served(node).await;
+    }
+    let old = cluster.leader().await;
+    let (late, other) = ((old + 1) % 5, (old + 2) % 5);
+    for _ in 0..300 {
+        cluster.publish(old, 5_000).await;
+    }
+    sleep(seconds(1)).await;
+    cluster.stop(late).await;
+    for _ in 0..30 {
+        cluster.publish(old, 5_000).await;
+    }
+    cluster.cut_power(old).await;
+    cluster.publish(other, 1).await;
+    sleep(seconds(1)).await;
+    let before = cluster.net.appended(&cluster.address(late));
+    cluster.start(late).await;
+    cluster.served(late).await;
+    let sent = cluster.net.appended(&cluster.address(late)) - before;
+    assert!((150_000..170_000).contains(&sent), "{sent} bytes");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_backlog_keeps_its_order_through_a_change_of_leader() {
     for seed in cluster::seeds(127..131) {
         let mut cluster = Cluster::three(seed).await;

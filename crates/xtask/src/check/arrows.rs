@@ -11,7 +11,6 @@ use crate::run::{cargo, files, output};
 
 /// room → rooms it may use.
 const ROOMS: &[(&str, &[&str])] = &[
-    ("base2histogram", &[]),
     ("halley-env", &[]),
     ("halley-shard", &[]),
     ("halley-wire", &["halley-shard"]),

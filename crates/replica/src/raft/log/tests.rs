@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// A log with nothing in it, on a disk in memory.
-pub(in crate::raft) fn empty() -> (Wal, GroupLog, Snapshots) {
+fn empty() -> (Wal, GroupLog, Snapshots) {
     let disk: Arc<dyn Disk> = MemoryDisk::new();
     let config = WalConfig {
         directory: "/log".into(),

@@ -48,6 +48,8 @@ struct State {
     piece_copies: Option<usize>,
     /// Messages with entries or commits so far, and answers to them, by whom they were for.
     appends: BTreeMap<String, (u64, u64)>,
+    /// The bytes of these messages.
+    appended: BTreeMap<String, usize>,
     /// Bytes of commands so far, by whom they were for.
     submitted: BTreeMap<String, usize>,
 }
@@ -166,6 +168,11 @@ impl Net {
     /// How many messages with entries or commits were sent to `to`, and how many answers came.
     pub(crate) fn appends(&self, to: &str) -> (u64, u64) {
         self.state().appends.get(to).copied().unwrap_or_default()
+    }
+
+    /// How many bytes these messages had.
+    pub(crate) fn appended(&self, to: &str) -> usize {
+        self.state().appended.get(to).copied().unwrap_or_default()
     }
 
     /// Notes one of them, or an answer, where `lane` has such.
@@ -288,6 +295,9 @@ impl Peers for Cable {
                 way.note(lane, &end, false);
                 if lane == Lane::Submit {
                     *way.state().submitted.entry(end.clone()).or_default() += message.len();
+                }
+                if lane == Lane::Append {
+                    *way.state().appended.entry(end.clone()).or_default() += message.len();
                 }
                 let way = Arc::clone(&way);
                 async move {

@@ -1,0 +1,60 @@
+//! The task beside a group's Raft: it notes who leads, asks for a leader's heartbeats, and ends the node if Raft has ended.
+//!
+//! Invariant: all groups of a node send their heartbeats at the same moments. By Raft's own timers an idle node would wake for each.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
+
+use openraft::{ServerState, async_runtime::WatchReceiver as _};
+
+use super::{Ground, OwnRaft, leadership::Leadership};
+use crate::{identity::NodeId, raft::Runtime};
+
+/// Runs until Raft's core has ended.
+pub(super) async fn watch(
+    raft: OwnRaft,
+    name: String,
+    leadership: Arc<Leadership>,
+    closing: Arc<AtomicBool>,
+    ground: Ground,
+) {
+    let mut metrics = raft.server_metrics();
+    let clock = &ground.env.clock;
+    let heartbeats = async {
+        loop {
+            clock.next(ground.timing.heartbeat).await;
+            let _ended = raft.trigger().heartbeat().await;
+        }
+    };
+    let mut heartbeats = Box::pin(Runtime::within(ground.env.rng.next_u64(), heartbeats));
+    loop {
+        let (vote, leader, leads_others) = {
+            let seen = metrics.borrow_and_update();
+            let membership = seen.membership_config.membership();
+            let is_alone = membership.nodes().all(|(id, _)| *id == ground.me.get());
+            leadership.heard().voters = membership.voter_ids().filter_map(NodeId::new).collect();
+            let follows = seen.state != ServerState::Candidate;
+            let leader = seen.current_leader.filter(|_| follows);
+            (
+                seen.vote,
+                leader,
+                seen.state == ServerState::Leader && !is_alone,
+            )
+        };
+        leadership.note_vote(vote, leader.and_then(NodeId::new), clock.monotonic());
+        let changed = tokio::select! {
+            biased;
+            changed = metrics.changed() => changed,
+            never = &mut heartbeats, if leads_others => never,
+        };
+        if changed.is_err() {
+            leadership.note_vote(vote, None, clock.monotonic());
+            break;
+        }
+    }
+    if !closing.load(Ordering::Acquire) {
+        (ground.fatal)(format!("the Raft core of {name} has ended"));
+    }
+}
