@@ -94,8 +94,8 @@ impl Group {
 
     /// How much longer the majority's next answer is waited for, if it is late.
     ///
-    /// Raft refuses entries once the majority has answered nothing that was sent within `election_max`, and followers answer
-    /// behind their syncs. So it does between an election and the first answers. Refused publishes come again in any order,
+    /// Raft refuses entries once the majority has answered nothing that was sent within `election_max`, as on full lines, or
+    /// behind long syncs. So it does between an election and the first answers. Refused publishes come again in any order,
     /// which slows their streams down for long.
     fn wait_for_majority(&self) -> Option<Duration> {
         let refused_after = self.ground.timing.election_max;

@@ -11,7 +11,7 @@ use crate::{identity::NodeId, limits};
 impl Group {
     /// Completes once this node has applied all that was committed when the call began, if it leads.
     pub(crate) async fn read_index(&self) -> Result<(), Unanswered> {
-        // Followers answer behind their syncs.
+        // Answers come late on slow lines, and from an earlier release behind its syncs.
         let within = self.ground.timing.election_max.max(limits::ASK_MAX);
         let policy = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(within);
         match self.within(self.raft.ensure_linearizable(policy)).await {

@@ -29,27 +29,39 @@ pub(super) async fn watch(
         }
     };
     let mut heartbeats = Box::pin(Runtime::within(ground.env.rng.next_u64(), heartbeats));
+    let (mut noted, mut leads_others) = (None, false);
     loop {
-        let (vote, leader, leads_others) = {
+        {
+            // They also change with each append at a follower.
             let seen = metrics.borrow_and_update();
-            let membership = seen.membership_config.membership();
-            let is_alone = membership.nodes().all(|(id, _)| *id == ground.me.get());
-            leadership.heard().voters = membership.voter_ids().filter_map(NodeId::new).collect();
-            let follows = seen.state != ServerState::Candidate;
-            let leader = seen.current_leader.filter(|_| follows);
-            (
+            let members = &seen.membership_config;
+            let news = Some((
                 seen.vote,
-                leader,
-                seen.state == ServerState::Leader && !is_alone,
-            )
-        };
-        leadership.note_vote(vote, leader.and_then(NodeId::new), clock.monotonic());
+                seen.state,
+                seen.current_leader,
+                *members.log_id(),
+            ));
+            if noted != news {
+                noted = news;
+                let members = members.membership();
+                let is_alone = members.nodes().all(|(id, _)| *id == ground.me.get());
+                leads_others = seen.state == ServerState::Leader && !is_alone;
+                leadership.heard().voters = members.voter_ids().filter_map(NodeId::new).collect();
+                let follows = seen.state != ServerState::Candidate;
+                let leader = seen
+                    .current_leader
+                    .filter(|_| follows)
+                    .and_then(NodeId::new);
+                leadership.note_vote(seen.vote, leader, clock.monotonic());
+            }
+        }
         let changed = tokio::select! {
             biased;
             changed = metrics.changed() => changed,
             never = &mut heartbeats, if leads_others => never,
         };
         if changed.is_err() {
+            let vote = metrics.borrow_watched().vote;
             leadership.note_vote(vote, None, clock.monotonic());
             break;
         }

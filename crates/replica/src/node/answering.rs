@@ -370,7 +370,18 @@ impl Node {
             (Lane::Submit, _) => submit_lane(up, move |group, packet| {
                 self.take_submission(GroupId(group), packet)
             }),
-            (Lane::Append, Some(group)) => self.watched(head.from, group.append_lane(&head, up)),
+            (Lane::Append, Some(group)) => {
+                let mut answers = group.append_lane(&head, up);
+                if !head.only_news {
+                    // Raft answers heartbeats without the disk. A leader would count on a follower that stores nothing.
+                    let node = Arc::clone(&self);
+                    let stores = move |_: &Bytes| {
+                        std::future::ready(!node.refuses_entries() && !node.log_stands_still())
+                    };
+                    answers = answers.take_while(stores).boxed();
+                }
+                self.watched(head.from, answers)
+            }
             (Lane::Snapshot, Some(group)) => self.snapshot_lane(group, head, up),
             (Lane::Append | Lane::Snapshot, None) => stream::empty().boxed(),
         }

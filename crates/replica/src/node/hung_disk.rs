@@ -45,6 +45,12 @@ impl HungDisk {
 }
 
 impl Node {
+    /// Whether a write of the log has been waited for since the look before the last.
+    pub(super) fn log_stands_still(&self) -> bool {
+        self.hung_disk.seconds.load(Ordering::Acquire) > 0
+            && self.ground.wal.awaited_write().is_some()
+    }
+
     /// Looks at the log's writes each second, for as long as it is polled.
     pub(super) async fn watch_writes(self: Arc<Self>) {
         let disk = &self.hung_disk;

@@ -247,7 +247,7 @@ impl Node {
 
     /// Why this node does not get what others store, for people; nothing where it does.
     pub(crate) fn lag(&self) -> Option<String> {
-        if self.ground.brim.load(Ordering::Acquire) {
+        if self.refuses_entries() {
             return Some("its disk has no room for more".into());
         }
         if let Some(why) = self.hung_disk.told() {
@@ -272,7 +272,7 @@ impl Node {
             let since = self.reach.sight(group.id()).unreached_since;
             since.is_some_and(|since| since + limits::ELECTED_WITHIN <= now)
         });
-        let takes_none = self.ground.brim.load(Ordering::Acquire) || self.hung_disk.is_late();
+        let takes_none = self.refuses_entries() || self.hung_disk.is_late();
         if groups.is_empty() || takes_none {
             return None;
         }

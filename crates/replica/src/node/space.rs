@@ -79,6 +79,11 @@ impl Node {
         Err(full)
     }
 
+    /// Whether the disk has no room for what leaders send.
+    pub(super) fn refuses_entries(&self) -> bool {
+        self.ground.brim.load(Ordering::Acquire) || self.ground.allowance.is_used_up()
+    }
+
     pub(super) async fn look_at_disk(&self) {
         let Some(mut room) = held(&self.room).take() else {
             return;
@@ -95,6 +100,8 @@ impl Node {
         let seen = match looked {
             Ok(seen) => seen,
             Err(error) => {
+                // The log frees what it takes, so the last limit would stop a node that has room.
+                renew(u64::MAX);
                 return self.notice("disk", format!("the disk cannot be looked at: {error}"));
             }
         };

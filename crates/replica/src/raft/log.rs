@@ -91,6 +91,11 @@ impl GroupLog {
         Arc::clone(&self.committed)
     }
 
+    /// Whether reading the entry at `index` would wait for the disk.
+    pub(super) fn is_only_on_disk(&self, index: u64) -> bool {
+        !self.wal.is_in_memory(self.group, index) && index < self.wal.state(self.group).next
+    }
+
     /// Place of the entry at `index`, if it is kept.
     fn place(&self, index: u64) -> io::Result<Option<LogId>> {
         let entry = self.read(index..index + 1, 1)?.pop();
@@ -217,11 +222,8 @@ impl RaftLogReader<Types> for GroupLog {
             }
             _ => read(self)?,
         };
-        // A sender that has been given up may still ask for what was purged since. What comes behind a hole must not
-        // reach anybody; for nothing it asks again, until it is told that it was given up.
-        let begins = entries.first().map(|entry| entry.log_id.index);
-        // Planted: see docs/internals/planted-bugs.md.
-        if begins != Some(start) && !cfg!(halley_bug = "hole_after_purge") {
+        // Raft purges nothing that a sender may still read. Should it, what comes behind the hole must not reach anybody.
+        if entries.first().map(|entry| entry.log_id.index) != Some(start) {
             return Ok(Vec::new());
         }
         Ok(entries)
@@ -254,18 +256,18 @@ impl RaftLogStorage<Types> for GroupLog {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let (done, durable) = oneshot::channel();
-        let vote = message::encode(&VoteForm::from(*vote));
+        let form = message::encode(&VoteForm::from(*vote));
         if cfg!(halley_bug = "vote_unsynced") {
             // Planted: see docs/internals/planted-bugs.md.
-            self.wal.set(self.group, VOTE, vote, None);
+            self.wal.set(self.group, VOTE, form, None);
             return Ok(());
         }
         let report = Box::new(move |result| {
             // Nobody waits once Raft itself has ended.
             let _ended = done.send(result);
         });
-        self.wal.set(self.group, VOTE, vote, Some(report));
-        let synced = self.voting.syncing(durable).await;
+        self.wal.set(self.group, VOTE, form, Some(report));
+        let synced = self.voting.syncing(*vote, durable).await;
         synced.unwrap_or_else(|_| Err(io::ErrorKind::BrokenPipe.into()))
     }
 

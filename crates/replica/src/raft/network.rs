@@ -40,7 +40,7 @@ use super::{
     message::{self, AppendForm, AppendedForm},
     pauses::Pauses,
     replicating::{Readers, together},
-    spare::{Committed, Spare},
+    spare::Spare,
     unanswered::Unanswered,
     voting::Voting,
 };
@@ -112,7 +112,7 @@ impl RaftNetworkFactory<Types> for Links {
             lagging: Arc::clone(&self.lagging),
             answered: Arc::clone(&self.answered),
             voting: self.log.voting(),
-            committed: self.log.committed(),
+            log: self.log.clone(),
             pauses: Pauses::default(),
             clock: Arc::clone(&self.clock),
             spawn: Arc::clone(&self.spawn),
@@ -140,7 +140,7 @@ pub(crate) struct Link {
     lagging: Arc<Lagging>,
     answered: Arc<Answered>,
     voting: Arc<Voting>,
-    committed: Arc<Committed>,
+    log: GroupLog,
     pauses: Pauses,
     clock: Arc<dyn Clock>,
     spawn: Arc<dyn Spawn>,
@@ -291,8 +291,8 @@ impl Link {
         answer.inspect_err(|_| *self.kept() = None)
     }
 
-    /// The answer to a `request` that is all of its stream, unless its entries have to be sent. Raft sends each heartbeat so, and
-    /// each [probe](probing).
+    /// The answer to a `request` that may be all of its stream, unless its entries have to be sent. Raft sends each heartbeat so, and
+    /// each [probe](probing). What else the stream had, it sends again.
     async fn without_entries(
         &mut self,
         request: &mut AppendEntriesRequest<Types>,
@@ -380,8 +380,15 @@ impl RaftNetworkV2<Types> for Link {
                 let nothing: BoxStream<'s, Appended> = Box::pin(stream::empty());
                 return Ok(nothing);
             };
-            let second = input.next().now_or_never();
-            if matches!(second, Some(None))
+            // A read of the disk that was begun here would not be polled while the stream opens, and Raft waits for it before it purges.
+            let last = request.entries.last();
+            let is_far_behind =
+                last.is_some_and(|it| self.log.is_only_on_disk(it.log_id.index + 1));
+            let second = match is_far_behind {
+                true => None,
+                false => input.next().now_or_never(),
+            };
+            if (is_far_behind || matches!(second, Some(None)))
                 && let Some(answer) = self.without_entries(&mut request).await
             {
                 let answers: BoxStream<'s, Appended> = Box::pin(stream::iter([Ok(answer?)]));
@@ -392,7 +399,7 @@ impl RaftNetworkV2<Types> for Link {
                 .chain(input);
             let readers = Arc::clone(&self.readers);
             let (more, clock) = (Arc::clone(&self.more), Arc::clone(&self.clock));
-            let spare = Arc::new(Spare::new(Arc::clone(&self.committed)));
+            let spare = Arc::new(Spare::new(self.log.committed()));
             let input = together(input, more, readers, Arc::clone(&spare), clock);
             let requests = input.map(move |request| {
                 sent.note_sent(&request, now.monotonic());
@@ -481,6 +488,7 @@ impl RaftNetworkV2<Types> for Link {
         request: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Rpc<TransferLeaderResponse<Types>> {
+        self.voting.note_handing_over();
         match self.ask(Ask::Transfer((&request).into()), &option).await? {
             Say::Transferred(true) => Ok(Ok(())),
             Say::Transferred(false) => Ok(Err(TransferLeaderError::LogNotFlushed {

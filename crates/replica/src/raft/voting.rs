@@ -10,8 +10,11 @@ use std::{
 
 use openraft::Instant as _;
 
-use super::runtime::Instant;
-use crate::{identity::NodeId, limits::VOTE_ANSWER_MAX};
+use super::{Vote, runtime::Instant};
+use crate::{
+    identity::NodeId,
+    limits::{SUCCESSOR_AWAITED_MAX, VOTE_ANSWER_MAX},
+};
 
 /// A winner syncs once more before it is heard, behind another sync perhaps, and its disk may be slower than this node's.
 const SYNCS_UNTIL_HEARD: u32 = 3;
@@ -26,6 +29,8 @@ struct State {
     awaited: BTreeMap<NodeId, Weak<()>>,
     /// Until when whoever has this node's vote may take to be heard.
     heard_by: Option<Instant>,
+    /// The same of the successor to whom this node hands over, until a leader is heard.
+    succeeded_by: Option<Instant>,
 }
 
 impl Voting {
@@ -33,13 +38,21 @@ impl Voting {
         self.0.lock().expect("nobody panics holding it")
     }
 
-    /// What `sync` of this node's own vote comes to.
-    pub(super) async fn syncing<T>(&self, sync: impl Future<Output = T>) -> T {
+    /// What `sync` of this node's own `vote` comes to.
+    pub(super) async fn syncing<T>(&self, vote: Vote, sync: impl Future<Output = T>) -> T {
         let began = Instant::now();
         let synced = sync.await;
         let left = (began.elapsed() * SYNCS_UNTIL_HEARD).min(VOTE_ANSWER_MAX);
-        self.state().heard_by = Some(Instant::now() + left);
+        let mut state = self.state();
+        state.heard_by = Some(Instant::now() + left);
+        state.succeeded_by.take_if(|_| vote.committed);
         synced
+    }
+
+    /// This node hands over. Raft would stand again after `election_max` at the latest, and defeat a successor that is
+    /// still syncing, before it asks for votes or before it says that it has won.
+    pub(super) fn note_handing_over(&self) {
+        self.state().succeeded_by = Some(Instant::now() + SUCCESSOR_AWAITED_MAX);
     }
 
     /// What the `request` for the vote of `voter` comes to.
@@ -55,6 +68,7 @@ impl Voting {
         state
             .awaited
             .retain(|_, request| request.strong_count() > 0);
-        state.awaited.contains_key(&voter) || state.heard_by > Some(Instant::now())
+        state.awaited.contains_key(&voter)
+            || state.heard_by.max(state.succeeded_by) > Some(Instant::now())
     }
 }

@@ -5,11 +5,15 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Of one disk. Both figures count from the node's start.
+/// Of one disk.
 #[derive(Debug)]
 pub(crate) struct Allowance {
+    /// Since the node's start.
     taken: AtomicU64,
+    /// Of what may have been taken.
     limit: AtomicU64,
+    /// The bytes that were asked for last, if they were refused.
+    refused: AtomicU64,
 }
 
 impl Default for Allowance {
@@ -17,6 +21,7 @@ impl Default for Allowance {
         Self {
             taken: AtomicU64::new(0),
             limit: AtomicU64::new(u64::MAX),
+            refused: AtomicU64::new(0),
         }
     }
 }
@@ -26,7 +31,15 @@ impl Allowance {
     pub(crate) fn take(&self, bytes: u64) -> bool {
         let limit = self.limit.load(Relaxed);
         let add = |taken: u64| taken.checked_add(bytes).filter(|sum| *sum <= limit);
-        self.taken.fetch_update(Relaxed, Relaxed, add).is_ok()
+        let fits = self.taken.fetch_update(Relaxed, Relaxed, add).is_ok();
+        self.refused.store(if fits { 0 } else { bytes }, Relaxed);
+        fits
+    }
+
+    /// Whether what was refused last would still be.
+    pub(crate) fn is_used_up(&self) -> bool {
+        let (limit, taken) = (self.limit.load(Relaxed), self.taken.load(Relaxed));
+        self.refused.load(Relaxed) > limit.saturating_sub(taken)
     }
 
     /// A look begins; what to call with the bytes that it finds room for.
@@ -49,8 +62,17 @@ mod tests {
         renew(100);
         assert!(!allowance.take(71));
         assert!(allowance.take(70));
-        let renew = allowance.renewing();
-        renew(0);
-        assert!(!allowance.take(1));
+    }
+
+    #[test]
+    fn it_is_used_up_from_a_refusal_until_that_would_fit() {
+        let allowance = Allowance::default();
+        allowance.renewing()(0);
+        assert!(!allowance.is_used_up());
+        assert!(!allowance.take(50));
+        for (room, is_used_up) in [(49, true), (50, false)] {
+            allowance.renewing()(room);
+            assert_eq!(allowance.is_used_up(), is_used_up, "{room}");
+        }
     }
 }

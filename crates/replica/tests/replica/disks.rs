@@ -345,6 +345,22 @@ async fn no_publish_is_refused_for_one_full_disk_that_leads_or_is_elected() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_leader_that_hands_over_does_not_stand_against_a_slow_successor() {
+    // Of two candidates in one term, the higher id wins.
+    for seed in cluster::seeds(160..166) {
+        let cluster = three(seed).await;
+        let (full, term) = (cluster.leader().await, cluster.term().await);
+        for step in [1, 2] {
+            cluster.places[(full + step) % 3].hang.delay_syncs(450);
+        }
+        fill(&cluster.places[full].disk, 3 * 1024 * 1024);
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        assert_ne!(cluster.leader().await, full, "seed {seed}");
+        assert_eq!(cluster.term().await, term + 1, "seed {seed}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn no_publish_is_refused_when_a_leaders_disk_fills_again_in_one_term() {
     let cluster = three(146).await;
     let (leader, term) = (cluster.leader().await, cluster.term().await);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use halley_env::{Disk as _, MemoryDisk};
+use halley_log::ShardLog as _;
 use halley_replica::Keeping;
 use halley_shard::{Retention, Settings};
 
@@ -323,6 +324,8 @@ async fn a_follower_that_catches_up_takes_no_more_entries_than_fit() {
         cluster.start(LATE).await;
         tokio::time::sleep(Duration::from_secs(20)).await;
         cluster.assert_nobody_ended();
+        let why = cluster.replica(LATE).lag().unwrap_or_default();
+        assert!(why.contains("no room"), "{free}: {why}");
 
         cluster.places[LATE].disk.set_capacity(1 << 40);
         cluster.served(LATE).await;

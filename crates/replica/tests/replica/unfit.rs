@@ -87,6 +87,22 @@ async fn where_most_disks_hang_all_stay_for_their_readers() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_leader_whose_followers_disks_hang_says_that_nothing_can_be_published() {
+    let cluster = Cluster::three(86).await;
+    let leader = cluster.leader().await;
+    let followers = [1, 2].map(|step| &cluster.places[(leader + step) % 3]);
+    followers.iter().for_each(|place| place.hang.set(true));
+    assert!(!cluster.stores(leader).await);
+    sleep(Duration::from_secs(15)).await;
+    assert!(cluster.replica(leader).obstacle().is_some());
+
+    followers.iter().for_each(|place| place.hang.set(false));
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(cluster.replica(leader).obstacle(), None);
+    assert!(cluster.stores(leader).await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_replica_whose_clock_is_far_ahead_gets_no_shard_back_until_it_is_right() {
     let cluster = Cluster::spread(3, 83).await;
     let wrong = cluster.leader().await;
