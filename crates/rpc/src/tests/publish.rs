@@ -31,6 +31,21 @@ async fn offsets_rise_and_cursors_read_on_behind() {
 }
 
 #[tokio::test]
+async fn a_call_with_a_second_message_is_refused_and_stores_neither() {
+    let node = Node::start().await;
+    let line = Channel::from_shared(format!("http://{}", node.server.address()));
+    let mut caller = tonic::client::Grpc::new(line.expect("an address").connect_lazy());
+    caller.ready().await.expect("a connection");
+    let both = tonic::Request::new(tokio_stream::iter([json("/a", "1"), json("/a", "2")]));
+    let path = "/halley.v1.Broker/Publish".parse().expect("a path");
+    let codec = tonic_prost::ProstCodec::<_, v1::PublishResult>::default();
+    let answer = within("the call", caller.client_streaming(both, path, codec)).await;
+    answer.expect_err("the second event would be lost");
+    assert_eq!(publish(&mut node.client.clone(), "/a", "3").await.offset, 1);
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn a_key_is_stored_once_and_means_one_content() {
     let node = Node::start().await;
     let mut client = node.client.clone();
