@@ -18,7 +18,7 @@ use std::{
     fmt,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -101,6 +101,8 @@ pub(crate) struct Group {
     lagging: Arc<Lagging>,
     answered: Arc<Answered>,
     unwritten: Arc<Unwritten>,
+    /// Bytes of the last append with entries, if the disk had no room for them.
+    refused_bytes: AtomicU64,
     watcher: Mutex<Option<Task>>,
     pub(crate) machine: Arc<dyn Machine>,
     pub(crate) snapshot_room: Arc<SnapshotRoom>,
@@ -206,6 +208,7 @@ impl Group {
             lagging,
             answered,
             unwritten,
+            refused_bytes: AtomicU64::new(0),
             watcher: Mutex::new(Some(watcher)),
             machine,
             snapshot_room,

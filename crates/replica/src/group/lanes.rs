@@ -27,7 +27,7 @@ impl Group {
     ) -> BoxStream<'static, Bytes> {
         let (brim, clock) = (Arc::clone(&self.ground.brim), Arc::clone(self.clock()));
         let leadership = Arc::clone(&self.leadership);
-        let allowance = Arc::clone(&self.ground.allowance);
+        let group = Arc::clone(&self);
         let requests = up.scan((), move |(), message| {
             let room = !brim.load(Ordering::Acquire);
             let request = message.ok().filter(|_| room).and_then(|bytes| {
@@ -35,7 +35,7 @@ impl Group {
                 let form: AppendForm = message::decode("append", bytes).ok()?;
                 let request = AppendEntriesRequest::<Types>::from(form);
                 leadership.note_append(request.vote, clock.monotonic());
-                (request.entries.is_empty() || allowance.take(length)).then_some(request)
+                (request.entries.is_empty() || group.take_room(length)).then_some(request)
             });
             std::future::ready(request)
         });
@@ -61,6 +61,20 @@ impl Group {
             std::future::ready(message)
         });
         answers.filter_map(std::future::ready).boxed()
+    }
+
+    /// Takes room for an append of so many `bytes`, if there is any.
+    fn take_room(&self, bytes: u64) -> bool {
+        let fits = self.ground.allowance.take(bytes);
+        let refused = if fits { 0 } else { bytes };
+        self.refused_bytes.store(refused, Ordering::Relaxed);
+        fits
+    }
+
+    /// Whether the disk has no room for what this group's leader sends.
+    pub(crate) fn refuses_entries(&self) -> bool {
+        self.ground.brim.load(Ordering::Acquire)
+            || self.refused_bytes.load(Ordering::Relaxed) > self.ground.allowance.left()
     }
 
     /// Takes a snapshot, and answers with this node's vote once it is installed.

@@ -371,12 +371,12 @@ impl Node {
                 self.take_submission(GroupId(group), packet)
             }),
             (Lane::Append, Some(group)) => {
-                let mut answers = group.append_lane(&head, up);
+                let mut answers = Arc::clone(&group).append_lane(&head, up);
                 if !head.only_news {
                     // Raft answers heartbeats without the disk. A leader would count on a follower that stores nothing.
                     let node = Arc::clone(&self);
                     let stores = move |_: &Bytes| {
-                        std::future::ready(!node.refuses_entries() && !node.log_stands_still())
+                        std::future::ready(!group.refuses_entries() && !node.log_stands_still())
                     };
                     answers = answers.take_while(stores).boxed();
                 }

@@ -22,6 +22,8 @@ use crate::{identity::NodeId, limits};
 pub(super) struct HungDisk {
     /// How long one write has been waited for. Counted in looks, so that a process that was paused does not blame its disk.
     seconds: AtomicU64,
+    /// The number of that write.
+    write: AtomicU64,
     others_go_on: AtomicBool,
 }
 
@@ -48,7 +50,7 @@ impl Node {
     /// Whether a write of the log has been waited for since the look before the last.
     pub(super) fn log_stands_still(&self) -> bool {
         self.hung_disk.seconds.load(Ordering::Acquire) > 0
-            && self.ground.wal.awaited_write().is_some()
+            && self.ground.wal.awaited_write() == Some(self.hung_disk.write.load(Ordering::Acquire))
     }
 
     /// Looks at the log's writes each second, for as long as it is polled.
@@ -57,7 +59,8 @@ impl Node {
         let (mut awaited, mut left_out) = (None, 0);
         loop {
             let before = std::mem::replace(&mut awaited, self.ground.wal.awaited_write());
-            if awaited.is_some() && awaited == before {
+            if let Some(write) = awaited.filter(|_| awaited == before) {
+                disk.write.store(write, Ordering::Release);
                 disk.seconds.fetch_add(1, Ordering::AcqRel);
             } else {
                 disk.seconds.store(0, Ordering::Release);

@@ -79,9 +79,10 @@ impl Node {
         Err(full)
     }
 
-    /// Whether the disk has no room for what leaders send.
+    /// Whether the disk has no room for what some leader sends.
     pub(super) fn refuses_entries(&self) -> bool {
-        self.ground.brim.load(Ordering::Acquire) || self.ground.allowance.is_used_up()
+        self.ground.brim.load(Ordering::Acquire)
+            || self.groups().iter().any(|group| group.refuses_entries())
     }
 
     pub(super) async fn look_at_disk(&self) {

@@ -52,7 +52,9 @@ impl Voting {
     /// This node hands over. Raft would stand again after `election_max` at the latest, and defeat a successor that is
     /// still syncing, before it asks for votes or before it says that it has won.
     pub(super) fn note_handing_over(&self) {
-        self.state().succeeded_by = Some(Instant::now() + SUCCESSOR_AWAITED_MAX);
+        // Further tries do not prolong it: this node may be the only one that can win.
+        let by = Instant::now() + SUCCESSOR_AWAITED_MAX;
+        self.state().succeeded_by.get_or_insert(by);
     }
 
     /// What the `request` for the vote of `voter` comes to.

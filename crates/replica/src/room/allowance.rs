@@ -12,8 +12,6 @@ pub(crate) struct Allowance {
     taken: AtomicU64,
     /// Of what may have been taken.
     limit: AtomicU64,
-    /// The bytes that were asked for last, if they were refused.
-    refused: AtomicU64,
 }
 
 impl Default for Allowance {
@@ -21,7 +19,6 @@ impl Default for Allowance {
         Self {
             taken: AtomicU64::new(0),
             limit: AtomicU64::new(u64::MAX),
-            refused: AtomicU64::new(0),
         }
     }
 }
@@ -31,15 +28,12 @@ impl Allowance {
     pub(crate) fn take(&self, bytes: u64) -> bool {
         let limit = self.limit.load(Relaxed);
         let add = |taken: u64| taken.checked_add(bytes).filter(|sum| *sum <= limit);
-        let fits = self.taken.fetch_update(Relaxed, Relaxed, add).is_ok();
-        self.refused.store(if fits { 0 } else { bytes }, Relaxed);
-        fits
+        self.taken.fetch_update(Relaxed, Relaxed, add).is_ok()
     }
 
-    /// Whether what was refused last would still be.
-    pub(crate) fn is_used_up(&self) -> bool {
+    pub(crate) fn left(&self) -> u64 {
         let (limit, taken) = (self.limit.load(Relaxed), self.taken.load(Relaxed));
-        self.refused.load(Relaxed) > limit.saturating_sub(taken)
+        limit.saturating_sub(taken)
     }
 
     /// A look begins; what to call with the bytes that it finds room for.
@@ -60,19 +54,8 @@ mod tests {
         let renew = allowance.renewing();
         assert!(allowance.take(30));
         renew(100);
+        assert_eq!(allowance.left(), 70);
         assert!(!allowance.take(71));
         assert!(allowance.take(70));
-    }
-
-    #[test]
-    fn it_is_used_up_from_a_refusal_until_that_would_fit() {
-        let allowance = Allowance::default();
-        allowance.renewing()(0);
-        assert!(!allowance.is_used_up());
-        assert!(!allowance.take(50));
-        for (room, is_used_up) in [(49, true), (50, false)] {
-            allowance.renewing()(room);
-            assert_eq!(allowance.is_used_up(), is_used_up, "{room}");
-        }
     }
 }
