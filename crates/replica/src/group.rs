@@ -49,7 +49,7 @@ use crate::{
         network::Links,
         unwritten::Unwritten,
     },
-    room::{Allowance, Bookings},
+    room::{Bookings, Intake},
 };
 
 use leadership::{Heard, Leadership};
@@ -73,7 +73,7 @@ pub(crate) struct Ground {
     pub(crate) fatal: Fatal,
     /// The disk takes nothing more from leaders: the log would fail, and with it the node.
     pub(crate) brim: Arc<AtomicBool>,
-    pub(crate) allowance: Arc<Allowance>,
+    pub(crate) intake: Arc<Intake>,
     pub(crate) bookings: Bookings,
 }
 

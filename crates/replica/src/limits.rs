@@ -87,8 +87,8 @@ pub(crate) const SNAPSHOT_AGAIN_MAX: Duration = Duration::from_secs(16);
 pub(crate) const APPEND_ANSWER_MAX: Duration = Duration::from_secs(3);
 /// It has a second more for so many bytes of the append: all groups share the line to it.
 pub(crate) const APPEND_BYTES_A_SECOND_MIN: u64 = 64 * 1024;
-/// A probe of a follower's log with fewer bytes is sent without asking first whether the follower has them.
-pub(crate) const PROBE_UNASKED_BYTES: usize = 16 * 1024;
+/// A step of the search in a follower's log with fewer bytes is sent without asking first whether the follower has them.
+pub(crate) const SEARCH_STEP_UNASKED_BYTES: usize = 16 * 1024;
 /// The first and the longest pause before a follower that has failed is sent to again.
 pub(crate) const SEND_AGAIN_MIN: Duration = Duration::from_millis(200);
 pub(crate) const SEND_AGAIN_MAX: Duration = Duration::from_secs(1);

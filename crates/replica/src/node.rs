@@ -185,7 +185,7 @@ impl Node {
             segment_bytes: config.keeping.segment_bytes,
             fatal,
             brim: Arc::default(),
-            allowance: Arc::default(),
+            intake: Arc::default(),
             bookings: Bookings::default(),
         };
         let ends = Self::log_ends(&ground.wal, &ground.snapshots);

@@ -13,12 +13,12 @@ use halley_env::{Disk, DiskLock, Space, is_full};
 
 use crate::{DiskBounds, StartError, limits::CALM_FREE_BYTES};
 
-mod allowance;
 mod bookings;
+mod intake;
 mod scarce;
 
-pub(crate) use allowance::Allowance;
 pub(crate) use bookings::{Booking, Bookings};
+pub(crate) use intake::Intake;
 use scarce::Scarce;
 pub(crate) use scarce::Seen;
 

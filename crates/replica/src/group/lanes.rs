@@ -65,7 +65,7 @@ impl Group {
 
     /// Takes room for an append of so many `bytes`, if there is any.
     fn take_room(&self, bytes: u64) -> bool {
-        let fits = self.ground.allowance.take(bytes);
+        let fits = self.ground.intake.take(bytes);
         let refused = if fits { 0 } else { bytes };
         self.refused_bytes.store(refused, Ordering::Relaxed);
         fits
@@ -74,7 +74,7 @@ impl Group {
     /// Whether the disk has no room for what this group's leader sends.
     pub(crate) fn refuses_entries(&self) -> bool {
         self.ground.brim.load(Ordering::Acquire)
-            || self.refused_bytes.load(Ordering::Relaxed) > self.ground.allowance.left()
+            || self.refused_bytes.load(Ordering::Relaxed) > self.ground.intake.left()
     }
 
     /// Takes a snapshot, and answers with this node's vote once it is installed.

@@ -92,7 +92,7 @@ impl Node {
         let was_full = self.full.load(Ordering::Acquire);
         room.skip(self.steps_of_a_look() - 1);
         // Read before the look, so that nothing that is written meanwhile counts as room.
-        let renew = self.ground.allowance.renewing();
+        let renew = self.ground.intake.renewing();
         let unwritten = self.groups().iter().map(|it| it.unwritten_bytes()).sum();
         let in_files = self.ground.wal.room();
         let looking = move || (room.look(was_full), room);

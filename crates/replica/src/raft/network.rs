@@ -3,7 +3,7 @@
 //! Invariant: answers of a stream come in the order of its requests; a stream that leaves a request unanswered
 //! for too long ends, so that its owner opens another.
 
-mod probing;
+mod search;
 mod snapshot;
 
 use std::{
@@ -292,7 +292,7 @@ impl Link {
     }
 
     /// The answer to a `request` that may be all of its stream, unless its entries have to be sent. Raft sends each heartbeat so, and
-    /// each [probe](probing). What else the stream had, it sends again.
+    /// each step of its [search]. What else the stream had, it sends again.
     async fn without_entries(
         &mut self,
         request: &mut AppendEntriesRequest<Types>,

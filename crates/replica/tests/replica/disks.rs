@@ -346,7 +346,7 @@ async fn no_publish_is_refused_for_one_full_disk_that_leads_or_is_elected() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_hands_over_does_not_stand_against_a_slow_successor() {
-    // Of two candidates in one term, the higher id wins.
+    // With its quick disk it would win the next term, before its successor is heard.
     for seed in cluster::seeds(160..166) {
         let cluster = three(seed).await;
         let (full, term) = (cluster.leader().await, cluster.term().await);

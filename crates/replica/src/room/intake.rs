@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// Of one disk.
 #[derive(Debug)]
-pub(crate) struct Allowance {
+pub(crate) struct Intake {
     /// Since the node's start.
     taken: AtomicU64,
     /// Of what may have been taken.
     limit: AtomicU64,
 }
 
-impl Default for Allowance {
+impl Default for Intake {
     fn default() -> Self {
         Self {
             taken: AtomicU64::new(0),
@@ -23,7 +23,7 @@ impl Default for Allowance {
     }
 }
 
-impl Allowance {
+impl Intake {
     /// Takes `bytes`, if they are left.
     pub(crate) fn take(&self, bytes: u64) -> bool {
         let limit = self.limit.load(Relaxed);
@@ -49,13 +49,13 @@ mod tests {
 
     #[test]
     fn what_comes_during_a_look_counts_against_what_it_finds() {
-        let allowance = Allowance::default();
-        assert!(allowance.take(1_000));
-        let renew = allowance.renewing();
-        assert!(allowance.take(30));
+        let intake = Intake::default();
+        assert!(intake.take(1_000));
+        let renew = intake.renewing();
+        assert!(intake.take(30));
         renew(100);
-        assert_eq!(allowance.left(), 70);
-        assert!(!allowance.take(71));
-        assert!(allowance.take(70));
+        assert_eq!(intake.left(), 70);
+        assert!(!intake.take(71));
+        assert!(intake.take(70));
     }
 }

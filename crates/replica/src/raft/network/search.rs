@@ -1,7 +1,7 @@
-//! Raft looks for the end of a follower's log by *probes*: single appends, each with up to a megabyte of entries. Where the first
+//! Raft looks for the end of a follower's log by *steps*: single appends, each with up to a megabyte of entries. Where the first
 //! one was lost, it bisects, and the follower has most of what it is sent. So it is asked first, by appends without entries.
 //!
-//! Invariant: Raft is told only what the follower has answered since the probe was made.
+//! Invariant: Raft is told only what the follower has answered since the step was made.
 
 use futures_util::{StreamExt as _, stream};
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
@@ -20,29 +20,30 @@ use crate::{
 type Request = AppendEntriesRequest<Types>;
 
 impl Link {
-    /// The answer to `probe`, unless it has to be sent. It may then have fewer entries.
+    /// The answer to `step`, unless it has to be sent. It may then have fewer entries.
     pub(super) async fn ask_before(
         &self,
-        probe: &mut Request,
+        step: &mut Request,
     ) -> Result<Option<AppendResult<Types>>, PeerError> {
-        if bytes_of(probe) < limits::PROBE_UNASKED_BYTES {
+        if bytes_of(step) < limits::SEARCH_STEP_UNASKED_BYTES {
             return Ok(None);
         }
-        let last = probe.entries.last().map(|entry| entry.log_id);
+        let last = step.entries.last().map(|entry| entry.log_id);
         let question = |prev_log_id| {
             message::encode(&AppendForm::from(&Request {
-                vote: probe.vote,
+                vote: step.vote,
                 prev_log_id,
                 entries: Vec::new(),
-                leader_commit: probe.leader_commit,
+                leader_commit: step.leader_commit,
             }))
         };
         let head = message::encode(&self.head());
-        let up = stream::iter([head, question(probe.prev_log_id), question(last)]);
+        let up = stream::iter([head, question(step.prev_log_id), question(last)]);
         let down = self.open(Lane::Append, up.boxed()).await?;
         let mut down = down.take_until(self.clock.sleep(limits::APPEND_ANSWER_MAX));
         let mut answer = async || {
-            let unanswered = || PeerError::NoAnswer("a probe was left unanswered".into());
+            let unanswered =
+                || PeerError::NoAnswer("a step of the search was left unanswered".into());
             let form = appended(down.next().await.ok_or_else(unanswered)??)?;
             self.note(&form);
             Ok::<_, PeerError>(AppendResult::from(form))
@@ -53,7 +54,7 @@ impl Link {
         match answer().await? {
             Err(AppendError::Conflict { hint, .. }) => {
                 if let Some(end) = hint.and_then(|mut hint| hint.log_ids.pop()) {
-                    begin_behind(probe, end);
+                    begin_behind(step, end);
                 }
                 Ok(None)
             }
@@ -62,10 +63,10 @@ impl Link {
     }
 }
 
-/// Takes the entries through `end` out of `probe`, if that is one of them.
-fn begin_behind(probe: &mut Request, end: LogId) {
-    if let Some(at) = probe.entries.iter().position(|entry| entry.log_id == end) {
-        probe.entries.drain(..=at);
-        probe.prev_log_id = Some(end);
+/// Takes the entries through `end` out of `step`, if that is one of them.
+fn begin_behind(step: &mut Request, end: LogId) {
+    if let Some(at) = step.entries.iter().position(|entry| entry.log_id == end) {
+        step.entries.drain(..=at);
+        step.prev_log_id = Some(end);
     }
 }
