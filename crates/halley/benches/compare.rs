@@ -13,8 +13,11 @@ mod support;
 
 #[path = "replicated/load.rs"]
 mod load;
+#[path = "compare/waits.rs"]
+mod waits;
 
 use std::{
+    io,
     path::PathBuf,
     time::{Duration, Instant},
 };
@@ -72,7 +75,7 @@ fn main() -> Result<(), String> {
         .peekable();
     let other = arguments.next_if(|first| first.contains('/'));
     let other = other.map(other_program).transpose()?;
-    let rows = rows_named(&arguments.collect::<Vec<_>>())?;
+    let (rows, waits) = rows_named(&arguments.collect::<Vec<_>>())?;
     let pairs = number("HALLEY_BENCH_PAIRS", 6);
     if pairs < 2 {
         return Err(format!("HALLEY_BENCH_PAIRS is {pairs}, 2 is the least"));
@@ -85,40 +88,65 @@ fn main() -> Result<(), String> {
     println!("{} as a multiple of {}", this.display(), other.display());
     let runtime = Runtime::new().expect("a runtime");
     let mut measured = vec![Vec::new(); rows.len()];
+    let mut waited = vec![Vec::new(); waits.len()];
     for pair in 0..pairs {
         // They alternate in starting first.
         let first = usize::from(pair % 2 == 1);
         let mut sides = [(&this, "this"), (&other, "other")];
         sides.rotate_left(first);
-        let mut devs =
-            sides.map(|(program, name)| Dev::replicas_of(Some(program), &root.0.join(name), 1));
-        devs.rotate_left(first);
+        let start = || {
+            let mut devs =
+                sides.map(|(program, name)| Dev::replicas_of(Some(program), &root.0.join(name), 1));
+            devs.rotate_left(first);
+            devs
+        };
+        let mut devs = start();
         for (row, results) in rows.iter().zip(&mut measured) {
             results.push(compare(&mut devs, *row, &runtime, time));
         }
+        if !rows.is_empty() && !waits.is_empty() {
+            // Snapshots of what was stored above would lengthen the waits.
+            drop(devs);
+            devs = start();
+        }
+        for (row, results) in waits.iter().zip(&mut waited) {
+            results.push(waits::compare(&mut devs, *row, &runtime, time));
+        }
     }
     println!("means of {pairs} pairs of clusters, with their standard errors");
+    if !rows.is_empty() {
+        print(&rows, &measured);
+    }
+    if !waits.is_empty() {
+        waits::print(&waits, &waited);
+    }
+    Ok(())
+}
+
+fn print(rows: &[Row], measured: &[Vec<Compared>]) {
     println!("{:39}{:15}all turns", "", "median turn");
     for ((name, ..), results) in rows.iter().zip(measured) {
-        let of = |part: fn(&Compared) -> f64| mean(&results.iter().map(part).collect::<Vec<_>>());
+        let of = |part: fn(&Compared) -> f64| mean(results.iter().map(part));
         let (rate, _) = of(|it| it.rate);
         let ratios = [of(|it| it.median), of(|it| it.overall)];
         let ratios = ratios.map(|(ratio, error)| format!("{ratio:.3} ± {error:.3}"));
         println!("{name:<26} {rate:>8.0}/s  {}", ratios.join("  "));
     }
-    Ok(())
 }
 
 /// The rows that have one of `words` in their names; all of them without words.
-fn rows_named(words: &[String]) -> Result<Vec<Row>, String> {
-    let has = |(name, ..): &Row, word: &String| name.to_lowercase().contains(&word.to_lowercase());
-    let is_unknown = |word: &&String| !ROWS.iter().any(|row| has(row, word));
+fn rows_named(words: &[String]) -> Result<(Vec<Row>, Vec<waits::Row>), String> {
+    let has = |name: &str, word: &String| name.to_lowercase().contains(&word.to_lowercase());
+    let names = [&ROWS.map(|row| row.0)[..], &waits::ROWS.map(|row| row.0)].concat();
+    let is_unknown = |word: &&String| !names.iter().any(|name| has(name, word));
     if let Some(word) = words.iter().find(is_unknown) {
-        let names = ROWS.map(|(name, ..)| name).join("; ");
+        let names = names.join("; ");
         return Err(format!("`{word}` is in none of the rows: {names}"));
     }
-    let is_wanted = |row: &Row| words.is_empty() || words.iter().any(|word| has(row, word));
-    Ok(ROWS.into_iter().filter(is_wanted).collect())
+    let is_wanted = |name| words.is_empty() || words.iter().any(|word| has(name, word));
+    let rates = ROWS.into_iter().filter(|row| is_wanted(row.0));
+    let waits = waits::ROWS.into_iter().filter(|row| is_wanted(row.0));
+    Ok((rates.collect(), waits.collect()))
 }
 
 /// Publishes to both in turns for about `time`.
@@ -139,10 +167,7 @@ fn compare(devs: &mut [Dev; 2], row: Row, runtime: &Runtime, time: Duration) -> 
         let begin = Instant::now();
         match full(&mut lanes[side], in_flight, TURN) {
             Ok(published) => (published.messages as f64, begin.elapsed().as_secs_f64()),
-            Err(error) => panic!(
-                "{name}, the {} program: {error}",
-                ["measured", "other"][side]
-            ),
+            Err(error) => failed(name, side, &error),
         }
     };
     let _warming = [turn(0), turn(1)];
@@ -156,18 +181,28 @@ fn compare(devs: &mut [Dev; 2], row: Row, runtime: &Runtime, time: Duration) -> 
         }
         ratios.push(rates[0] / rates[1]);
     }
-    for dev in devs {
-        let before = dev.names();
-        dev.put_first(at);
-        if dev.names() != before {
-            println!("{name}: a leader changed, so this row compares different roles");
-        }
-    }
+    tell_of_new_leaders(devs, name, at);
     let [rate, other] = sums.map(|(count, seconds)| count / seconds);
     Compared {
         rate,
         median: median(ratios),
         overall: rate / other,
+    }
+}
+
+fn failed(row: &str, side: usize, error: &io::Error) -> ! {
+    let program = ["measured", "other"][side];
+    panic!("{row}, the {program} program: {error}")
+}
+
+/// Says so if a cluster's first node is no longer the one that it was for being `at` that role.
+fn tell_of_new_leaders(devs: &mut [Dev; 2], row: &str, at: At) {
+    for dev in devs {
+        let before = dev.names();
+        dev.put_first(at);
+        if dev.names() != before {
+            println!("{row}: a leader changed, so this row compares different roles");
+        }
     }
 }
 
@@ -177,7 +212,8 @@ fn median(mut values: Vec<f64>) -> f64 {
 }
 
 /// The mean, and its standard error.
-fn mean(values: &[f64]) -> (f64, f64) {
+fn mean(values: impl Iterator<Item = f64>) -> (f64, f64) {
+    let values: Vec<_> = values.collect();
     let count = values.len() as f64;
     let mean = values.iter().sum::<f64>() / count;
     let squares: f64 = values.iter().map(|value| (value - mean).powi(2)).sum();
