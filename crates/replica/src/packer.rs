@@ -88,12 +88,12 @@ impl Queue {
         self.bytes = self.bytes.saturating_sub(packet.cost());
     }
 
-    /// Whether another entry should be proposed now.
-    fn is_worth_an_entry(&mut self) -> bool {
+    /// Whether another entry should be proposed `now`.
+    fn is_worth_an_entry(&mut self, now: Duration) -> bool {
         let many = self.publishes >= limits::PACK_PUBLISHES_WORTH;
         let large = self.packable >= limits::PACK_BYTES_MAX;
         match self.flying {
-            0 => many || large || !self.returning.are_missing(self.commands),
+            0 => many || large || !self.returning.are_missing(self.commands, now),
             flying => flying < limits::IN_FLIGHT_MAX && (many || large),
         }
     }
@@ -150,6 +150,7 @@ impl Packer {
         let checked = packet.commands.iter().try_for_each(codec::check_command);
         checked.map_err(|error| LogError::Unreadable(error.to_string()))?;
         let (answer, outcome) = oneshot::channel();
+        let now = self.clock.monotonic();
         let mut queue = self.queue();
         let number = queue.taken + 1;
         if queue.closed {
@@ -170,12 +171,12 @@ impl Packer {
         queue.packable += packet.size.bytes;
         queue.waiting.push_back(Waiting {
             number,
-            ends: self.clock.monotonic() + limits::PACKET_WAITS_MAX,
+            ends: now + limits::PACKET_WAITS_MAX,
             packet,
             answer,
         });
         self.tell_more(&queue);
-        let worth = queue.is_worth_an_entry();
+        let worth = queue.is_worth_an_entry(now);
         drop(queue);
         if worth {
             self.filled.notify_one();
@@ -227,15 +228,16 @@ impl Packer {
 
     /// The next packets that fit one entry, which is in flight from now on; empty when none should be proposed.
     fn take(&self) -> Vec<Waiting> {
+        let now = self.clock.monotonic();
         let mut queue = self.queue();
-        let is_late = |oldest: &mut Waiting| oldest.ends < self.clock.monotonic();
+        let is_late = |oldest: &mut Waiting| oldest.ends < now;
         while let Some(late) = queue.waiting.pop_front_if(is_late) {
             queue.give_back(&late.packet);
             self.tell_more(&queue);
             // Whoever still has time for it sends it again.
             late.end(Outcome::Unanswered(Unanswered::Elsewhere(None)));
         }
-        if !queue.is_worth_an_entry() {
+        if !queue.is_worth_an_entry(now) {
             return Vec::new();
         }
         let mut size = Size::default();
@@ -250,16 +252,17 @@ impl Packer {
         packed
     }
 
-    /// An entry with commands of `bytes` is in flight no more, and the publishers of so many were `answered`.
-    fn land(&self, bytes: u64, answered: usize) {
+    /// An entry with commands of `bytes`, `proposed` then, is in flight no more, and the publishers of so many were `answered`.
+    fn land(&self, bytes: u64, proposed: Duration, answered: usize) {
+        let now = self.clock.monotonic();
         let mut queue = self.queue();
         queue.bytes = queue.bytes.saturating_sub(bytes);
         queue.flying -= 1;
         let waiting = queue.commands;
         if queue.flying == 0 {
-            queue.returning.answered(answered, waiting);
+            queue.returning.answered(answered, waiting, proposed..now);
         }
-        let worth = waiting > 0 && queue.is_worth_an_entry();
+        let worth = waiting > 0 && queue.is_worth_an_entry(now);
         // Whoever waits is told how long for.
         let woken = worth || queue.returning.are_awaited();
         drop(queue);
@@ -292,14 +295,15 @@ impl Packer {
                 self.wait(proposed).await;
                 continue;
             }
+            proposed = self.clock.monotonic();
             let flying = Flying {
+                proposed,
                 bytes: packed.iter().map(|it| it.packet.cost()).sum(),
                 answered: 0,
                 packed,
                 packer: Arc::clone(&self),
                 failed: failed.clone(),
             };
-            proposed = self.clock.monotonic();
             propose(flying, &group, &time).await;
             self.tell_more(&self.queue());
         }
@@ -328,6 +332,8 @@ async fn propose(flying: Flying, group: &Group, time: &ShardTime) {
 struct Flying {
     packed: Vec<Waiting>,
     bytes: u64,
+    /// On the monotonic clock.
+    proposed: Duration,
     /// How many of them have their own reply.
     answered: usize,
     packer: Arc<Packer>,
@@ -368,7 +374,7 @@ impl Drop for Flying {
         if !self.packed.is_empty() {
             self.failed.increment(1);
         }
-        self.packer.land(self.bytes, self.answered);
+        self.packer.land(self.bytes, self.proposed, self.answered);
     }
 }
 

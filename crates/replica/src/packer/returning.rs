@@ -1,9 +1,9 @@
 //! Publishers who were just answered, and publish again at once: together with those that wait already they fill one entry, and
 //! apart two, each of which costs as much.
 //!
-//! Invariant: nobody is waited for who was not seen to come back, but for a trial now and then.
+//! Invariant: nobody is waited for who was not seen to come back soon, but for a trial now and then.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use crate::limits;
 
@@ -13,6 +13,9 @@ const FEW: usize = 4;
 const SLOW: usize = 8;
 /// How often in a row they may stay away until they are waited for no more, once they have come back as often.
 const TRUST_MAX: u32 = 4;
+/// Who comes later than so many times an entry's way has stayed away, even if the timer, which is coarse, has not said so yet.
+/// Publishes at a steady rate fill each wait too, which makes the next one longer, up to `SLOW - 1` times that way.
+const WAYS_MAX: u32 = 4;
 /// After so many entries they are tried again.
 const TRIAL_EVERY: u32 = 256;
 
@@ -27,6 +30,8 @@ pub(super) fn within(took: Duration) -> Duration {
 pub(super) struct Returning {
     /// How many commands wait once they are there.
     complete: Option<usize>,
+    /// When it is too late for that, on the monotonic clock.
+    ends: Duration,
     trust: u32,
     /// Entries since they were waited for last.
     passed: u32,
@@ -36,6 +41,7 @@ impl Default for Returning {
     fn default() -> Self {
         Self {
             complete: None,
+            ends: Duration::ZERO,
             trust: 1,
             passed: 0,
         }
@@ -43,8 +49,8 @@ impl Default for Returning {
 }
 
 impl Returning {
-    /// So many were answered, while so many others wait.
-    pub(super) fn answered(&mut self, count: usize, waiting: usize) {
+    /// So many were answered by an entry that has just ended its `way`, while so many others wait.
+    pub(super) fn answered(&mut self, count: usize, waiting: usize, way: Range<Duration>) {
         self.complete = None;
         if count < FEW {
             return;
@@ -57,10 +63,14 @@ impl Returning {
             (self.passed, self.trust) = (0, 1);
         }
         self.complete = Some(waiting + count - count / SLOW);
+        self.ends = way.end + way.end.saturating_sub(way.start) * WAYS_MAX;
     }
 
-    /// Whether some are still to come, where so many wait.
-    pub(super) fn are_missing(&mut self, waiting: usize) -> bool {
+    /// Whether some are still to come, where so many wait `now`.
+    pub(super) fn are_missing(&mut self, waiting: usize, now: Duration) -> bool {
+        if now > self.ends {
+            self.stay_away();
+        }
         match self.complete {
             Some(complete) if waiting < complete => return true,
             Some(_) => self.trust = (self.trust + 1).min(TRUST_MAX),
@@ -92,29 +102,31 @@ impl Returning {
 mod tests {
     use super::*;
 
+    const WAY: Range<Duration> = Duration::ZERO..Duration::from_millis(1);
+
     #[test]
     fn who_comes_back_is_waited_for_and_nobody_else() {
         let mut returning = Returning::default();
-        returning.answered(FEW - 1, 5);
-        assert!(!returning.are_missing(0), "few are not worth it");
-        returning.answered(8, 5);
-        assert!(returning.are_missing(11) && returning.are_awaited());
-        assert!(!returning.are_missing(12), "one may be slow");
+        returning.answered(FEW - 1, 5, WAY);
+        assert!(!returning.are_missing(0, WAY.end), "few are not worth it");
+        returning.answered(8, 5, WAY);
+        assert!(returning.are_missing(11, WAY.end) && returning.are_awaited());
+        assert!(!returning.are_missing(12, WAY.end), "one may be slow");
         assert!(!returning.are_awaited());
-        returning.answered(8, 5);
+        returning.answered(8, 5, WAY);
         returning.go_without();
-        assert!(!returning.are_missing(0) && !returning.are_awaited());
+        assert!(!returning.are_missing(0, WAY.end) && !returning.are_awaited());
         for _ in 0..2 {
-            returning.answered(8, 0);
-            assert!(returning.are_missing(0));
+            returning.answered(8, 0, WAY);
+            assert!(returning.are_missing(0, WAY.end));
             returning.stay_away();
-            assert!(!returning.are_missing(0));
+            assert!(!returning.are_missing(0, WAY.end));
         }
         for _ in 1..TRIAL_EVERY {
-            returning.answered(8, 0);
-            assert!(!returning.are_missing(0));
+            returning.answered(8, 0, WAY);
+            assert!(!returning.are_missing(0, WAY.end));
         }
-        returning.answered(8, 0);
-        assert!(returning.are_missing(0), "they are tried again");
+        returning.answered(8, 0, WAY);
+        assert!(returning.are_missing(0, WAY.end), "they are tried again");
     }
 }

@@ -48,7 +48,8 @@ async fn publishers_have_longer_to_come_back_where_entries_are_slow() {
         let packer = packer();
         let proposed = packer.clock.monotonic();
         tokio::time::advance(Duration::from_millis(entry_ms)).await;
-        packer.queue().returning.answered(16, 0);
+        let way = proposed..packer.clock.monotonic();
+        packer.queue().returning.answered(16, 0, way);
         packer.push_own(&Command::Tick);
         assert!(packer.take().is_empty());
         packer.wait(proposed).await;
@@ -72,7 +73,7 @@ fn what_is_not_on_its_way_can_be_withdrawn() {
         taken.iter().map(|it| it.number).collect::<Vec<_>>(),
         [third]
     );
-    packer.land(taken[0].packet.cost() * 2, 0);
+    packer.land(taken[0].packet.cost() * 2, Duration::ZERO, 0);
     let queue = packer.queue();
     assert_eq!((queue.bytes, queue.publishes, queue.packable), (0, 0, 0));
 }
@@ -87,7 +88,7 @@ async fn what_has_waited_too_long_is_given_back() {
     assert!(packer.take().iter().map(|it| it.number).eq([in_time]));
     let not_stored = Outcome::Unanswered(Unanswered::Elsewhere(None));
     assert_eq!(late.try_recv(), Ok(not_stored));
-    packer.land(tick().cost(), 0);
+    packer.land(tick().cost(), Duration::ZERO, 0);
     assert_eq!(packer.pending(), 0);
     assert_eq!(packer.queue().bytes, 0);
 }
@@ -127,4 +128,57 @@ fn large_ones_do_not_wait_for_others() {
     assert!(take(&packer, 1).is_empty());
     push();
     assert_eq!(take(&packer, 1).len(), 3, "as many as fit one entry");
+}
+
+/// Steps of time from the proposal of an entry to its answers.
+const ENTRY_STEPS: usize = 4;
+
+/// The sizes of 1,000 entries, where no timer ends a wait. `arriving` is asked in each step how many publishes come, and told
+/// how many were answered.
+async fn entries(mut arriving: impl FnMut(usize) -> usize) -> Vec<usize> {
+    let packer = packer();
+    let (mut sizes, mut flying) = (Vec::new(), VecDeque::<(usize, Duration, usize)>::new());
+    for step in 0..1_000 * 10 * ENTRY_STEPS {
+        let mut answered = 0;
+        if let Some((_, proposed, size)) = flying.pop_front_if(|(lands, ..)| *lands == step) {
+            packer.land(tick().cost() * size as u64, proposed, size);
+            answered = size;
+        }
+        (0..arriving(answered)).for_each(|_| drop(packer.push(tick()).expect("room")));
+        let size = packer.take().len();
+        if size > 0 {
+            flying.push_back((step + ENTRY_STEPS, packer.clock.monotonic(), size));
+            sizes.push(size);
+        }
+        if sizes.len() == 1_000 {
+            return sizes;
+        }
+        tokio::time::advance(Duration::from_micros(25)).await;
+    }
+    panic!("entries have stopped: {sizes:?}")
+}
+
+#[tokio::test(start_paused = true)]
+async fn few_quick_entries_wait_for_publishes_that_come_at_a_steady_rate() {
+    for each_step in 1..=2 {
+        let sizes = entries(|_| each_step).await;
+        let waited = sizes.iter().filter(|size| **size > each_step * ENTRY_STEPS);
+        assert!(waited.count() < 60, "{each_step}: {sizes:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn publishers_who_wait_for_each_answer_are_gathered_in_one_entry() {
+    for publishers in [16, 32, 48] {
+        // How many come in each of the next steps: at first one after the other, then after ways of different lengths.
+        let mut coming = VecDeque::from(vec![1; publishers]);
+        let sizes = entries(|answered| {
+            coming.resize(coming.len().max(12), 0);
+            (0..answered).for_each(|place| coming[8 + place % 4] += 1);
+            coming.pop_front().expect("it was filled")
+        })
+        .await;
+        let is_full = |size: &usize| 4 * size >= 3 * publishers;
+        assert!(sizes[500..].iter().all(is_full), "{publishers}: {sizes:?}");
+    }
 }
