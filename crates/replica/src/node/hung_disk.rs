@@ -28,6 +28,22 @@ pub(super) struct HungDisk {
 }
 
 impl HungDisk {
+    /// A look has found the log's `awaited` write, and the look before it that of `before`.
+    fn note(&self, before: Option<u64>, awaited: Option<u64>) {
+        if let Some(write) = awaited.filter(|_| awaited == before) {
+            self.write.store(write, Ordering::Release);
+            self.seconds.fetch_add(1, Ordering::AcqRel);
+        } else {
+            self.seconds.store(0, Ordering::Release);
+        }
+    }
+
+    /// Whether the last two looks found the write that is `awaited` now.
+    fn stands_still(&self, awaited: Option<u64>) -> bool {
+        self.seconds.load(Ordering::Acquire) > 0
+            && awaited == Some(self.write.load(Ordering::Acquire))
+    }
+
     /// Whether it may turn out to hang.
     pub(super) fn is_late(&self) -> bool {
         self.seconds.load(Ordering::Acquire) >= limits::DISK_LATE_SECONDS
@@ -49,8 +65,7 @@ impl HungDisk {
 impl Node {
     /// Whether a write of the log has been waited for since the look before the last.
     pub(super) fn log_stands_still(&self) -> bool {
-        self.hung_disk.seconds.load(Ordering::Acquire) > 0
-            && self.ground.wal.awaited_write() == Some(self.hung_disk.write.load(Ordering::Acquire))
+        self.hung_disk.stands_still(self.ground.wal.awaited_write())
     }
 
     /// Looks at the log's writes each second, for as long as it is polled.
@@ -59,12 +74,7 @@ impl Node {
         let (mut awaited, mut left_out) = (None, 0);
         loop {
             let before = std::mem::replace(&mut awaited, self.ground.wal.awaited_write());
-            if let Some(write) = awaited.filter(|_| awaited == before) {
-                disk.write.store(write, Ordering::Release);
-                disk.seconds.fetch_add(1, Ordering::AcqRel);
-            } else {
-                disk.seconds.store(0, Ordering::Release);
-            }
+            disk.note(before, awaited);
             let why = disk.told();
             self.tell_of_hung_disk(why.as_deref());
             let successors = match why {
@@ -107,5 +117,20 @@ impl Node {
             _ = handing => {}
             () = self.env.clock.sleep(limits::ASK_MIN) => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_log_stands_still_only_until_the_write_ends_that_two_looks_found() {
+        let disk = HungDisk::default();
+        disk.note(Some(6), Some(7));
+        assert!(!disk.stands_still(Some(7)));
+        disk.note(Some(7), Some(7));
+        assert!(disk.stands_still(Some(7)));
+        assert!(!disk.stands_still(Some(8)) && !disk.stands_still(None));
     }
 }

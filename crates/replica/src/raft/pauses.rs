@@ -1,5 +1,5 @@
-//! How long a leader pauses before it sends to a follower again that has failed. Raft pauses once more between the first append
-//! that gets through and the second, and a majority that has come back waits for both.
+//! How long a leader pauses before it sends to a follower again that has failed. Raft may pause once more between the first append
+//! that gets through and the second, and a majority that has come back then waits for both.
 //!
 //! Invariant: pauses grow only where a try may have taken the line.
 

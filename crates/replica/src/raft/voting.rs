@@ -74,3 +74,27 @@ impl Voting {
             || state.heard_by.max(state.succeeded_by) > Some(Instant::now())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_waits_once_for_its_successor_however_often_it_tries_to_hand_over() {
+        let (voting, voter) = (Voting::default(), NodeId::new(2).expect("an id"));
+        // The second time is in a later term.
+        for term in [1, 2] {
+            voting.syncing(Vote::new_committed(term, 1), async {}).await;
+            assert!(!voting.is_under_way(voter));
+            for _ in 0..2 {
+                voting.note_handing_over();
+                assert!(voting.is_under_way(voter));
+                advance(SUCCESSOR_AWAITED_MAX / 2).await;
+            }
+            voting.note_handing_over();
+            assert!(!voting.is_under_way(voter));
+        }
+    }
+}

@@ -332,3 +332,28 @@ async fn a_follower_that_catches_up_takes_no_more_entries_than_fit() {
         assert_eq!(cluster.net.snapshots(&cluster.address(LATE)), 0);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_counts_on_a_follower_only_in_groups_whose_entries_fit_there() {
+    let mut cluster = keeping(110, 3, 2);
+    (cluster.keeping.snapshot_bytes, cluster.disk.free_min) = (1 << 30, 100_000);
+    cluster.start_all().await;
+    cluster.served(LATE).await;
+    cluster.stop(LATE).await;
+    let channels = cluster.channel_of_each_shard();
+    for _ in 0..150 {
+        let published = cluster.publish_to(0, &channels[0], EVENT_BYTES).await;
+        published.expect("it is stored");
+    }
+    fill(&cluster.places[LATE].disk, 400_000);
+    cluster.start(LATE).await;
+    tokio::time::sleep(Duration::from_secs(20)).await;
+    cluster.stop(1).await;
+    tokio::time::sleep(Duration::from_secs(20)).await;
+    // Meta, the shard whose entries do not fit, and the other one.
+    let leaders = cluster.leaders(0).await;
+    let are_led = leaders.iter().map(|(leader, _)| !leader.is_empty());
+    assert!(are_led.eq([true, false, true]), "{leaders:?}");
+    assert_eq!(cluster.publish_to(0, &channels[1], 1).await.ok(), Some(1));
+    cluster.assert_nobody_ended();
+}

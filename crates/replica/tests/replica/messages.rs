@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use halley_replica::Timing;
 use halley_shard::{ChannelName, Interest, ShardId};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::cluster::Cluster;
 
@@ -23,7 +24,7 @@ async fn a_commit_that_readers_wait_for_is_told_at_once_and_needs_no_answer() {
         reading.spawn(async move { while following.next().await.is_ok() {} });
     }
     // For so long any reading counts, also without subscribers.
-    tokio::time::sleep(Duration::from_secs(10)).await;
+    sleep(Duration::from_secs(10)).await;
     let leader = cluster.leader().await;
     // Each follower has said that it is read.
     cluster.publish(leader, 10).await;
@@ -58,11 +59,36 @@ async fn a_publish_after_any_pause_is_stored_at_once() {
     cluster.stop((leader + 1) % 3).await;
     cluster.publish(leader, 10).await;
     for ms in 2_980..3_010 {
-        tokio::time::sleep(Duration::from_millis(ms)).await;
+        sleep(Duration::from_millis(ms)).await;
         let began = Instant::now();
         cluster.publish(leader, 10).await;
         let took = began.elapsed();
         assert!(took < Duration::from_millis(50), "{took:?} after {ms} ms");
     }
     cluster.assert_nobody_ended();
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_groups_of_a_leader_send_their_heartbeats_at_the_same_moments() {
+    const BEATS: u32 = 50;
+    let mut cluster = Cluster::new(3, 95);
+    cluster.shards = 11;
+    cluster.start_all().await;
+    cluster.served(0).await;
+    // Leaderships are spread, one after the other.
+    sleep(Duration::from_secs(60)).await;
+    // The others are elected in its groups, each at a moment that is drawn.
+    cluster.net.silence(&cluster.address(2));
+    sleep(Duration::from_secs(10)).await;
+    let sent = || cluster.net.appends(&cluster.address(0)).0;
+    let (first, mut moments) = (sent(), 0);
+    let ends = Instant::now() + Timing::default().heartbeat * BEATS;
+    while Instant::now() < ends {
+        let before = sent();
+        sleep(Duration::from_millis(1)).await;
+        moments += u32::from(sent() > before);
+    }
+    let groups = (sent() - first) / u64::from(BEATS);
+    assert!(groups > 4, "{groups}");
+    assert_eq!(moments, BEATS);
 }
