@@ -86,6 +86,7 @@ fn fullest(lanes: &mut [Lane]) -> io::Result<f64> {
 
 /// The times of the measured program, and those of the other divided by them.
 pub(crate) fn print(rows: &[Row], measured: &[Vec<Compared>]) {
+    println!("times of the measured program, and those of the other as a multiple of them");
     println!("{:39}{:24}p99", "", "median");
     for ((name, _), results) in rows.iter().zip(measured) {
         let of = |part: &dyn Fn(&Compared) -> f64| mean(results.iter().map(part));

@@ -19,7 +19,7 @@ const WAYS_MAX: u32 = 4;
 /// After so many entries they are tried again.
 const TRIAL_EVERY: u32 = 256;
 
-/// How long they are waited for after an entry that `took` so long. Their way through a follower and back has four messages, an
+/// How long at most they are waited for after an entry that `took` so long. Their way through a follower and back has four messages, an
 /// entry's has two, and a busy machine slows both.
 pub(super) fn within(took: Duration) -> Duration {
     (took * 2).clamp(limits::RETURN_WITHIN_MIN, limits::RETURN_WITHIN_MAX)
