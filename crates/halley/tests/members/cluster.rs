@@ -363,11 +363,13 @@ pub(crate) fn standing(status: &ClusterStatus, id: &str) -> Option<ClusterStandi
     Some(member.standing)
 }
 
-/// The member called `name` that is another one than `old`.
+/// The member called `name` that is another one than `old` and than those that were replaced before.
 pub(crate) fn successor(status: &ClusterStatus, name: &str, old: &str) -> Option<ClusterMember> {
     let members = status.members.iter();
     let mut others = members.filter(|member| member.name == name && member.id != old);
-    others.next().cloned()
+    others
+        .find(|member| member.standing != ClusterStanding::Retired)
+        .cloned()
 }
 
 /// All groups have a leader, and nothing waits.
