@@ -274,9 +274,13 @@ async fn a_leaders_snapshot_that_cannot_fit_is_refused_with_its_size() {
 #[tokio::test(start_paused = true)]
 async fn two_snapshots_on_their_way_do_not_count_on_the_same_room() {
     let cluster = with_one_behind(2, 3_700_000, 0).await;
-    let least = least_free(&cluster).await;
-    assert!(least > 750_000, "at the brim with {least}");
-    let files = cluster.files(LATE, "/data/node/snapshots/");
+    // What is free says nothing here: the entries behind the first snapshot may take the rest.
+    let files = || cluster.files(LATE, "/data/node/snapshots/");
+    for _ in 0..3_000 {
+        assert!(files().len() <= 1, "{:?}", files());
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    let files = files();
     let is_whole = |path: &std::path::Path| path.extension().is_some_and(|end| end == "snapshot");
     assert!(matches!(&files[..], [one] if is_whole(one)), "{files:?}");
     assert!(cluster.net.snapshots(&cluster.address(LATE)) > 2);

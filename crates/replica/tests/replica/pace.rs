@@ -72,8 +72,13 @@ async fn a_disk_that_others_fill_is_noticed_within_a_second() {
     let is_ready = || replica.checks().iter().all(|check| check.ok);
     assert!(is_ready());
     cluster.places[0].disk.fill(MB / 100);
-    sleep(Duration::from_millis(1_001)).await;
-    assert!(!is_ready());
+    // With the room of its ballast it serves readers again a look later.
+    let noticed = async {
+        while is_ready() {
+            sleep(Duration::from_millis(1)).await;
+        }
+    };
+    assert!(timeout(Duration::from_millis(1_001), noticed).await.is_ok());
     cluster.assert_nobody_ended();
 }
 
