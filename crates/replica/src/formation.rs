@@ -5,16 +5,15 @@
 //! hash, it draws a [`FormationRecord`], stores it, and only then offers it to the others, which store it too. A
 //! greeting carries the record that lies on the disk of who sends it.
 //!
-//! **Safety.** A disk holds one record in its life. A node lets the cluster of record R begin (`Attend`,
-//! `Initialise`) only while it holds R, and after it has heard of every member of R, by name and id, that it holds R,
-//! or of one of them that R's cluster has begun. So every disk that R names held R before anything began. If another
+//! **Safety.** A disk holds one record in its life. A node begins the cluster of record R only while it holds R, and
+//! after it has heard of every member of R, by name and id, that it holds R, or of one of them that R's cluster has
+//! begun. So every disk that R names held R before anything began. If another
 //! record of the same names had begun too, every one of its disks would have held it: all disks of R would have
 //! to be others than all disks of R'. A name has one living disk, hence no two of them live at one time: a
 //! second cluster begins only where no disk of the first is left.
 //!
-//! **Liveness.** "All hold R" stays true, however long ago each was heard; so it is no matter who finds out. The
-//! proposer begins at once and the others open the cluster's group and wait for it ([`START_GRACE`]); when
-//! nothing comes they begin too: all begin with the same membership, which Raft takes for one beginning. A record
+//! **Liveness.** "All hold R" stays true, however long ago each was heard; so it is no matter who finds out. Whoever
+//! does begins: all begin with the same first entry, so any majority of them can elect a leader. A record
 //! that names a lost disk can never be held by all: such a formation stops, says so, and is reset by hand.
 //!
 //! A node that is not listed, or finds a cluster while it is empty, joins.
@@ -47,8 +46,6 @@ pub(crate) const OFFER_EVERY: Duration = Duration::from_millis(500);
 pub(crate) const SAY_EVERY: Duration = Duration::from_secs(5);
 /// An address that says nothing for this long after the start is not waited for when everybody else is there.
 pub(crate) const SEARCH: Duration = Duration::from_secs(5);
-/// How long others wait for the proposer to begin.
-pub(crate) const START_GRACE: Duration = Duration::from_secs(5);
 
 /// This node when it starts.
 #[derive(Clone, Debug)]
@@ -83,11 +80,8 @@ pub(crate) enum Action {
         /// The record.
         record: FormationRecord,
     },
-    /// Open the cluster's own group without a membership: it votes and takes entries.
-    Attend(FormationRecord),
-    /// Open the cluster's own group and begin it with exactly these members as voters. Where it has begun, this
-    /// changes nothing.
-    Initialise(FormationRecord),
+    /// Open the cluster's own group, with exactly these members as voters where its log is empty.
+    Begin(FormationRecord),
     /// Write this cluster to the identity file and join it as a learner; then call [`Formation::settled`].
     Join(ClusterId),
     /// Tell people.
@@ -104,10 +98,8 @@ enum Phase {
     Storing(FormationRecord),
     /// The record is on the disk.
     Holding(FormationRecord),
-    /// The group is open and waits for who begins it.
-    Attending(FormationRecord, Duration),
-    /// This node begins it.
-    Initialising,
+    /// The group is open and waits for its first leader.
+    Beginning,
     /// A cluster was found.
     Joining,
     /// The cluster's log is on the disk.
@@ -271,8 +263,8 @@ impl Formation {
         self.heard(None, from, now);
         match &self.phase {
             Phase::Seeking => {}
-            Phase::Storing(held) | Phase::Holding(held) | Phase::Attending(held, _)
-                if held == record =>
+            Phase::Storing(_) | Phase::Holding(_) | Phase::Beginning
+                if self.record() == Some(record) =>
             {
                 return Ok(());
             }
@@ -311,14 +303,8 @@ impl Formation {
         match self.phase.clone() {
             Phase::Seeking => self.seek(now),
             Phase::Holding(record) => self.hold(&record, now),
-            Phase::Attending(record, since) => {
-                if self.all_hold(&record) && now >= since + START_GRACE {
-                    self.phase = Phase::Initialising;
-                    self.actions.push_back(Action::Initialise(record));
-                }
-            }
             Phase::Storing(_)
-            | Phase::Initialising
+            | Phase::Beginning
             | Phase::Joining
             | Phase::Settled
             | Phase::Stopped => {}
@@ -388,14 +374,9 @@ impl Formation {
 
     /// The record is on the disk: begin when all hold it.
     fn hold(&mut self, record: &FormationRecord, now: Duration) {
-        if self.all_hold(record) && record.proposer == self.own.node {
-            self.phase = Phase::Initialising;
-            self.actions.push_back(Action::Initialise(record.clone()));
-            return;
-        }
         if self.all_hold(record) || self.clusters.contains_key(&record.cluster) {
-            self.phase = Phase::Attending(record.clone(), now);
-            self.actions.push_back(Action::Attend(record.clone()));
+            self.phase = Phase::Beginning;
+            self.actions.push_back(Action::Begin(record.clone()));
             return;
         }
         let conflict = self.conflict.clone();

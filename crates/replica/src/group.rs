@@ -14,7 +14,6 @@ mod upkeep;
 mod watching;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
     fmt,
     sync::{
         Arc, Mutex,
@@ -27,8 +26,8 @@ use bytes::Bytes;
 use halley_env::{Clock, Env, Task};
 use halley_store::{GroupId, Snapshots, Wal};
 use openraft::{
-    Config, EmptyNode, Raft, SnapshotPolicy, StepDownPolicy,
-    errors::{ClientWriteError, RaftError},
+    Config, Raft, SnapshotPolicy, StepDownPolicy,
+    errors::ClientWriteError,
     raft::{AppendEntriesRequest, ClientWriteResult, TransferLeaderRequest},
 };
 use tokio::sync::oneshot;
@@ -238,23 +237,6 @@ impl Group {
     pub(crate) fn may_not_elect(&self) {
         self.stands.store(false, Ordering::Release);
         self.raft.runtime_config().elect(false);
-    }
-
-    /// Begins the group with exactly these voters; nothing happens where it has begun.
-    ///
-    /// # Errors
-    /// What Raft says.
-    pub(crate) async fn initialise(&self, voters: &BTreeSet<NodeId>) -> Result<(), String> {
-        let members: BTreeMap<u64, EmptyNode> =
-            voters.iter().map(|id| (id.get(), EmptyNode {})).collect();
-        let raft = self.raft.clone();
-        let begun = self
-            .within(async move { raft.initialize(members).await })
-            .await;
-        match begun {
-            Ok(()) | Err(RaftError::APIError(_)) => Ok(()),
-            Err(RaftError::Fatal(fatal)) => Err(fatal.to_string()),
-        }
     }
 
     /// Runs a call of Raft's, which is large, with this runtime's randomness.

@@ -52,14 +52,6 @@ async fn a_replica_that_is_not_reached_says_so_and_goes_on_once_it_is() {
     let door = Door::open(spare, behind).await;
     cluster.nodes.iter_mut().for_each(|node| node.start());
     cluster.ready().await;
-    // Before a shard's first entries have come, it does not know the voters, and judges nothing about that shard.
-    let has_begun = |status: &ClusterStatus| {
-        let mut groups = status.groups.iter();
-        groups.all(|group| group.committed > 0).then_some(())
-    };
-    cluster.nodes[2]
-        .sees("entries of all groups", has_begun)
-        .await;
     // The others will not be able to bring it anything, so it must hand over what it leads.
     let leads = |status: &ClusterStatus| {
         let mut groups = status.groups.iter();

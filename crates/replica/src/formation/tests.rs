@@ -91,14 +91,14 @@ fn the_lowest_id_draws_stores_offers_and_begins() {
     let later = NOW + OFFER_EVERY;
     assert_eq!(first.poll(later), [offer("a3"), Action::Greet]);
     first.heard(None, &holding("n3", 3).greeting(), NOW);
-    assert_eq!(first.poll(NOW), [Action::Initialise(record())]);
+    assert_eq!(first.poll(NOW), [Action::Begin(record())]);
     first.settled(record().cluster);
     assert_eq!(first.poll(NOW + SAY_EVERY), []);
     assert_eq!(first.greeting().cluster, Some(record().cluster));
 }
 
 #[test]
-fn a_member_stores_what_it_is_offered_and_attends() {
+fn a_member_stores_what_it_is_offered_and_begins() {
     let mut second = machine(own("n2", 2));
     second.poll(NOW);
     let proposer = holding("n1", 1).greeting();
@@ -107,21 +107,14 @@ fn a_member_stores_what_it_is_offered_and_attends() {
     second.stored(NOW);
     assert_eq!(second.offered(&proposer, &record(), NOW), Ok(()));
     second.heard(None, &holding("n3", 3).greeting(), NOW);
-    assert_eq!(second.poll(NOW), [Action::Attend(record())]);
-    let late = second.poll(NOW + START_GRACE);
-    assert_eq!(late[0], Action::Initialise(record()));
+    assert_eq!(second.poll(NOW), [Action::Begin(record())]);
+    assert_eq!(second.offered(&proposer, &record(), NOW), Ok(()));
     // Or somebody says that it has begun.
     let mut third = holding("n3", 3);
     let mut begun = proposer;
     begun.cluster = Some(record().cluster);
     third.heard(None, &begun, NOW);
-    assert_eq!(third.poll(NOW)[0], Action::Attend(record()));
-    assert!(
-        !third
-            .poll(NOW + 2 * START_GRACE)
-            .contains(&Action::Initialise(record())),
-        "it never heard that n2 holds the record"
-    );
+    assert_eq!(third.poll(NOW)[0], Action::Begin(record()));
 }
 
 #[test]
@@ -162,7 +155,7 @@ fn a_lone_founder_looks_around_before_it_begins() {
     let mut quick = Formation::new(own("n1", 1), &alone, &[], NOW);
     assert!(matches!(quick.poll(NOW)[0], Action::Store(_)));
     quick.stored(NOW);
-    assert!(matches!(quick.poll(NOW)[0], Action::Initialise(_)));
+    assert!(matches!(quick.poll(NOW)[0], Action::Begin(_)));
     let mut careful = Formation::new(own("n1", 1), &alone, &["a2".into()], NOW);
     assert_eq!(careful.poll(NOW), [Action::Greet]);
     let after = careful.clone().poll(NOW + SEARCH);

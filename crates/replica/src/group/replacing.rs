@@ -34,15 +34,29 @@ impl Group {
             if is_heard || self.vote().await != Some(last) {
                 return;
             }
-            if self.stands.load(Ordering::Acquire) && may() {
-                let raft = self.raft.clone();
+            if may() {
                 // Whoever has not seen it yet refuses, and nothing has happened.
-                let standing = async move { raft.trigger().elect(true).await };
-                let _ended = self.within(standing).await;
+                self.stand().await;
             }
             self.refused_candidate
                 .wait(limits::STAND_EVERY, clock)
                 .await;
+        }
+    }
+
+    /// Stands for election where this node has never heard of one.
+    pub(crate) async fn stand_if_new(&self) {
+        if self.vote().await.is_some_and(|it| it.leader_id.term == 0) {
+            self.stand().await;
+        }
+    }
+
+    /// Stands for election now, if this node may, and a majority would vote for it.
+    async fn stand(&self) {
+        if self.stands.load(Ordering::Acquire) {
+            let raft = self.raft.clone();
+            let standing = async move { raft.trigger().elect(true).await };
+            let _ended = self.within(standing).await;
         }
     }
 

@@ -77,6 +77,7 @@ impl Node {
             self.notice("vote", "");
         }
         self.give_vote();
+        self.stand_in_new_groups().await;
     }
 
     /// The voters that this disk knows. One that knows its cluster and no voter has lost something: it waits for what

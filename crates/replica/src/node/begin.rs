@@ -4,7 +4,6 @@
 //! anything is said to others; readers come in last.
 
 use std::{
-    collections::BTreeSet,
     io,
     path::{Path, PathBuf},
     sync::{Arc, atomic::Ordering},
@@ -24,9 +23,9 @@ use crate::{
     limits,
     meta::{Meta, MetaCommand},
     meta_machine::{MetaMachine, MetaPart},
-    raft::machine::away,
+    raft::{log::GroupLog, machine::away},
     room::DataRoom,
-    shard::Shard,
+    shard::{Shard, group_of},
 };
 
 /// The cluster's own group.
@@ -302,21 +301,14 @@ impl Node {
         for id in cluster.shards.ids() {
             let all = cluster.shards.get();
             self.notice_quietly("opening", format!("shard {id} of {all} is being restored"));
+            if let Err(error) = self.write_first_entry(group_of(id), cluster.id).await {
+                return (self.ground.fatal)(error);
+            }
             let keeping = self.config.keeping.feed_entries;
             let time = self.time_of(id);
             match Shard::start(id, keeping, self.ground.clone(), time).await {
                 Ok(shard) => shards.push(shard),
                 Err(error) => return (self.ground.fatal)(error),
-            }
-        }
-        let founding = held(&self.identity).formation.clone();
-        let founding = founding.filter(|record| record.cluster == cluster.id);
-        if let Some(record) = founding {
-            let voters: BTreeSet<_> = record.members.iter().map(|(_, id)| *id).collect();
-            for shard in &shards {
-                if let Err(error) = shard.group.initialise(&voters).await {
-                    return (self.ground.fatal)(error);
-                }
             }
         }
         for shard in &shards {
@@ -328,6 +320,7 @@ impl Node {
         self.moved.notify_waiters();
         if self.voting.load(Ordering::Acquire) {
             self.give_vote();
+            self.stand_in_new_groups().await;
         }
         self.keep().await;
     }
@@ -350,11 +343,7 @@ impl Node {
                     };
                     self.spawn("formation-offer", Arc::clone(self).greet(to, hello));
                 }
-                Action::Attend(record) => self.open_meta(record.cluster).await,
-                Action::Initialise(record) => {
-                    self.open_meta(record.cluster).await;
-                    self.initialise(&record).await;
-                }
+                Action::Begin(record) => self.begin_meta(&record).await,
                 Action::Join(cluster) => {
                     self.settle(cluster).await;
                     self.open_meta(cluster).await;
@@ -368,11 +357,29 @@ impl Node {
         }
     }
 
-    async fn initialise(&self, record: &FormationRecord) {
-        let Some(meta) = self.meta() else { return };
-        let voters: BTreeSet<_> = record.members.iter().map(|(_, id)| *id).collect();
-        if let Err(error) = meta.group.initialise(&voters).await {
-            (self.ground.fatal)(error);
+    async fn begin_meta(&self, record: &FormationRecord) {
+        match self.write_first_entry(META, record.cluster).await {
+            Ok(()) => self.open_meta(record.cluster).await,
+            Err(error) => (self.ground.fatal)(error),
+        }
+    }
+
+    /// Where this node is a founder of `cluster`, and its log of `group` is empty. The group must not run yet.
+    async fn write_first_entry(&self, group: GroupId, cluster: ClusterId) -> Result<(), String> {
+        let record = held(&self.identity).formation.clone();
+        let Some(record) = record.filter(|record| record.cluster == cluster) else {
+            return Ok(());
+        };
+        let founders = record.members.iter().map(|(_, id)| *id).collect();
+        let log = GroupLog::new(self.ground.wal.clone(), group);
+        let written = log.begin_with(&founders).await;
+        written.map_err(|error| format!("group {} cannot be begun: {error}", group.0))
+    }
+
+    /// Stands for election in the groups that never had one, without waiting for a leader to be missed.
+    pub(super) async fn stand_in_new_groups(&self) {
+        for group in self.groups() {
+            group.stand_if_new().await;
         }
     }
 
@@ -454,7 +461,7 @@ impl Node {
         let Some(record) = record else { return };
         let meta = self.meta().expect("founding follows opening");
         while meta.machine.with(|state| state.cluster().is_none()) {
-            // Who attends begins the group itself when the proposer does not.
+            // Other founders may not have heard yet that this one holds the record.
             self.form_step().await;
             if meta.group.leads() {
                 let command = MetaCommand::Form {

@@ -4,6 +4,7 @@
 //! nor overlapped, which the log below refuses.
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     fmt, io,
     ops::{Bound, RangeBounds},
     sync::{Arc, Mutex, MutexGuard},
@@ -11,22 +12,23 @@ use std::{
 
 use bytes::Bytes;
 use halley_env::Spawn;
-use halley_store::{GroupId, Slot, Wal};
+use halley_store::{Done, GroupId, Slot, Wal};
 use openraft::{
-    RaftLogReader,
+    EmptyNode, EntryPayload, RaftLogReader,
     storage::{IOFlushed, LogState, RaftLogStorage},
+    vote::RaftLeaderId as _,
 };
 use tokio::sync::oneshot;
 
 use super::{
-    Entry, LogId, Types, Vote,
+    Entry, LeaderId, LogId, Types, Vote,
     machine::away,
     message::{self, EntryForm, PlaceForm, VoteForm},
     spare::Committed,
     unwritten::Unwritten,
     voting::Voting,
 };
-use crate::limits;
+use crate::{identity::NodeId, limits};
 
 const VOTE: Slot = Slot(1);
 const COMMITTED: Slot = Slot(2);
@@ -136,6 +138,26 @@ impl GroupLog {
         Ok(())
     }
 
+    /// Gives an empty log the first entry of a group of `founders`.
+    ///
+    /// That entry has the same place at every founder. Raft's own would be each node's, and be dropped for the leader's: until
+    /// that has come, the node would know no voters, and could not stand for election.
+    pub(crate) async fn begin_with(&self, founders: &BTreeSet<NodeId>) -> io::Result<()> {
+        let is_empty = self.wal.state(self.group).next == 0;
+        let Some(lowest) = founders.first().filter(|_| is_empty) else {
+            return Ok(());
+        };
+        let voters = founders.iter().map(|node| (node.get(), EmptyNode {}));
+        let first = Entry {
+            log_id: LogId::new(LeaderId::new(0, lowest.get()), 0),
+            payload: EntryPayload::Membership(voters.collect::<BTreeMap<_, _>>().into()),
+        };
+        let first = message::encode(&EntryForm::from(&first));
+        let (report, durable) = report();
+        self.wal.append(self.group, 0, vec![first], report)?;
+        durable.await
+    }
+
     /// All entries that are kept, oldest first.
     pub(crate) fn kept(&self) -> io::Result<Vec<Entry>> {
         let state = self.wal.state(self.group);
@@ -174,6 +196,20 @@ impl GroupLog {
         });
         decoded.collect()
     }
+}
+
+/// A report for the log, and what it says.
+fn report() -> (Done, impl Future<Output = io::Result<()>>) {
+    let (done, said) = oneshot::channel();
+    let report = Box::new(move |result| {
+        // Nobody waits once Raft itself has ended.
+        let _ended = done.send(result);
+    });
+    let said = async {
+        said.await
+            .unwrap_or_else(|_| Err(io::ErrorKind::BrokenPipe.into()))
+    };
+    (report, said)
 }
 
 fn purged(note: Option<Bytes>) -> io::Result<Option<LogId>> {
@@ -320,17 +356,11 @@ impl RaftLogStorage<Types> for GroupLog {
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         let from = last.map_or(0, |last| last.index + 1);
         self.note_dropped()?;
-        let (done, durable) = oneshot::channel();
-        let report = Box::new(move |result| {
-            // Nobody waits once Raft itself has ended.
-            let _ended = done.send(result);
-        });
+        let (report, durable) = report();
         self.wal.truncate(self.group, from, report);
         // A snapshot that speaks against these entries is installed next: found beside them, it would keep the node
         // from starting.
-        durable
-            .await
-            .unwrap_or_else(|_| Err(io::ErrorKind::BrokenPipe.into()))
+        durable.await
     }
 
     async fn purge(&mut self, through: LogId) -> io::Result<()> {

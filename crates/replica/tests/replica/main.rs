@@ -7,6 +7,7 @@ mod conformance;
 mod contacts;
 mod disks;
 mod failover;
+mod first_leader;
 mod forming;
 mod full_disks;
 mod lines;

@@ -49,8 +49,6 @@ pub(super) struct Node {
     pub(super) machine: Option<Formation>,
     /// A record on its way to the disk, and when it is there.
     writing: Option<(FormationRecord, Duration)>,
-    /// Attends a group that has not begun on its disk.
-    pub(super) attends: Option<FormationRecord>,
     /// When it is started again.
     pub(super) starts_at: Duration,
     /// The newest words for people.
@@ -127,7 +125,6 @@ impl World {
                 disk: Self::empty(&mut random),
                 machine: None,
                 writing: None,
-                attends: None,
                 starts_at: Duration::from_millis(random.below(2_000)),
                 said: None,
             });
@@ -177,7 +174,6 @@ impl World {
             barred: false,
             draw,
         };
-        node.attends = None;
         node.writing = None;
         node.machine = Some(Formation::new(own, &node.bootstrap, &addresses, self.now));
     }
@@ -196,7 +192,6 @@ impl World {
         let pause = 100 + self.random.below(4_000);
         let node = &mut self.nodes[at];
         node.machine = None;
-        node.attends = None;
         node.starts_at = self.now + Duration::from_millis(pause);
     }
 
@@ -338,11 +333,7 @@ impl World {
                 let takes = Duration::from_millis(self.random.below(400));
                 self.nodes[at].writing = Some((record, now + takes));
             }
-            Action::Attend(record) => self.nodes[at].attends = Some(record),
-            Action::Initialise(record) => {
-                self.nodes[at].attends = None;
-                self.begin(at, &record);
-            }
+            Action::Begin(record) => self.begin(at, &record),
             Action::Join(cluster) => {
                 let node = &mut self.nodes[at];
                 assert_eq!(node.disk.record, None, "only an empty disk joins");
@@ -377,32 +368,6 @@ impl World {
         self.check();
     }
 
-    /// Raft's part: who attends gets the log once a majority is there and one of it has begun.
-    fn replicate(&mut self) {
-        let begun: Vec<_> = self
-            .nodes
-            .iter()
-            .filter(|node| node.machine.is_some())
-            .filter_map(|node| node.disk.begun.clone())
-            .collect();
-        for record in begun {
-            let takes_part = |node: &Node| {
-                let there = record.names(&node.name, node.disk.node) && node.machine.is_some();
-                there && (node.attends.is_some() || node.disk.begun.is_some())
-            };
-            let present: Vec<_> = (0..self.nodes.len())
-                .filter(|at| takes_part(&self.nodes[*at]))
-                .collect();
-            if present.len() > record.members.len() / 2 {
-                for at in present {
-                    if self.nodes[at].attends.take().is_some() {
-                        self.begin(at, &record);
-                    }
-                }
-            }
-        }
-    }
-
     /// Nowhere two clusters.
     fn check(&self) {
         let mut begun: Vec<_> = self
@@ -431,7 +396,6 @@ impl World {
             }
             self.run(at);
         }
-        self.replicate();
         self.now += STEP;
     }
 
