@@ -13,7 +13,7 @@
 //! second cluster begins only where no disk of the first is left.
 //!
 //! **Liveness.** "All hold R" stays true, however long ago each was heard; so it is no matter who finds out. Whoever
-//! does begins: all begin with the same first entry, so any majority of them can elect a leader. A record
+//! does begins: all begin with the same first entry, so a majority of those can elect a leader. A record
 //! that names a lost disk can never be held by all: such a formation stops, says so, and is reset by hand.
 //!
 //! A node that is not listed, or finds a cluster while it is empty, joins.
@@ -292,7 +292,7 @@ impl Formation {
         }
     }
 
-    /// The cluster's log has its first entry on this disk, or the identity file names the cluster: the rest is Raft's.
+    /// The identity file names the cluster: the rest is Raft's.
     pub(crate) fn settled(&mut self, cluster: ClusterId) {
         self.own.cluster = Some(cluster);
         self.phase = Phase::Settled;
@@ -374,7 +374,9 @@ impl Formation {
 
     /// The record is on the disk: begin when all hold it.
     fn hold(&mut self, record: &FormationRecord, now: Duration) {
-        if self.all_hold(record) || self.clusters.contains_key(&record.cluster) {
+        // A log beside the record: this node had begun before its restart.
+        let has_begun = self.own.has_data || self.clusters.contains_key(&record.cluster);
+        if has_begun || self.all_hold(record) {
             self.phase = Phase::Beginning;
             self.actions.push_back(Action::Begin(record.clone()));
             return;

@@ -207,10 +207,22 @@ impl Wal {
     /// # Errors
     /// [`OpenError`]
     pub fn had_entries(disk: &dyn Disk, directory: &Path) -> Result<bool, OpenError> {
+        Self::had_entries_from(disk, directory, 0)
+    }
+
+    /// The same of entries at `index` or behind it.
+    ///
+    /// # Errors
+    /// [`OpenError`]
+    pub fn had_entries_from(
+        disk: &dyn Disk,
+        directory: &Path,
+        index: u64,
+    ) -> Result<bool, OpenError> {
         let found = recover::read(disk, directory, &Reading::default())?;
         Ok(found.is_some_and(|found| {
             let mut groups = found.index.groups();
-            groups.any(|(_, group)| group.head.next > 0 || group.head.purged.is_some())
+            groups.any(|(_, group)| group.head.next > index || group.head.purged.is_some())
         }))
     }
 

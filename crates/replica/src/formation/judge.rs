@@ -205,7 +205,9 @@ pub(super) fn waiting(machine: &Formation, now: Duration) -> Option<String> {
         Phase::Seeking => Some(unformed(machine, now)),
         Phase::Storing(record) => Some(format!("writes the record of {record}")),
         Phase::Holding(record) => Some(unstored(machine, record, now)),
-        Phase::Beginning => Some("waits for a majority of the new cluster".into()),
+        Phase::Beginning => Some(format!(
+            "waits for a majority of the new cluster; if a disk of it is lost and that does not come, {RESET}"
+        )),
         Phase::Joining => Some("joins the cluster that was found".into()),
         Phase::Settled => None,
         Phase::Stopped => Some("stopped: a person must act".into()),

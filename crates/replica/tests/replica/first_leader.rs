@@ -2,8 +2,7 @@
 
 use std::{ops::Range, time::Duration};
 
-use halley_replica::Timing;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::cluster::Cluster;
 
@@ -93,14 +92,28 @@ async fn a_founder_that_is_not_reached_says_so() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_group_elects_without_waiting_for_a_leader_to_be_missed() {
-    let mut cluster = Cluster::new(1, 81);
-    let began = tokio::time::Instant::now();
-    cluster.start(0).await;
-    while !cluster.is_ready(0) && began.elapsed() < SETTLED {
-        sleep(Duration::from_millis(1)).await;
+async fn two_founders_that_had_begun_go_on_after_a_restart_without_the_third() {
+    for lost in 0..3 {
+        let mut cluster = founders(meta_has_a_leader, 0).await;
+        for node in 0..3 {
+            cluster.cut_power(node).await;
+        }
+        let others = [(lost + 1) % 3, (lost + 2) % 3];
+        for other in others {
+            cluster.start(other).await;
+        }
+        cluster.served(others[0]).await;
+        assert!(cluster.stores(others[1]).await, "without {lost}");
+        end(cluster).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_groups_elect_without_waiting_for_a_leader_to_be_missed() {
+    let began = Instant::now();
+    let cluster = founders(|it| (0..3).all(|node| it.is_ready(node)), 0).await;
+    // Their greetings take 350 ms. Each election that is waited for would add at least 200.
     let took = began.elapsed();
-    assert!(took < Timing::default().election_min, "{took:?}");
+    assert!(took < Duration::from_millis(500), "{took:?}");
     end(cluster).await;
 }

@@ -68,9 +68,9 @@ fn lock(disk: &SystemDisk, data: &Path) -> Result<Box<dyn DiskLock>, Failure> {
     })
 }
 
-/// Whether the log has or had entries. A log that cannot be read counts as if it had.
+/// Whether the log has or had entries beside a first one, which a founder writes by itself. A log that cannot be read counts as if it had.
 fn has_data(disk: &SystemDisk, log: &Path) -> io::Result<bool> {
-    match Wal::had_entries(disk, log) {
+    match Wal::had_entries_from(disk, log, 1) {
         Ok(had_entries) => Ok(had_entries),
         Err(OpenError::Corrupt { .. }) => Ok(true),
         Err(OpenError::Io(error)) => Err(error),
@@ -132,11 +132,11 @@ mod tests {
             Wal::open(Arc::new(SystemDisk), &TokioSpawn, config, failed).expect("opens")
         }
 
-        fn append(&self) {
+        fn append(&self, index: u64) {
             let (said, durable) = mpsc::channel();
             let done = Box::new(move |done| said.send(done).expect("is waited for"));
             let wal = self.open_log();
-            wal.append(GroupId(1), 0, vec![Bytes::from_static(b"entry")], done)
+            wal.append(GroupId(1), index, vec![Bytes::from_static(b"entry")], done)
                 .expect("takes it");
             durable.recv().expect("an answer").expect("is durable");
             wal.close().expect("closes");
@@ -185,7 +185,11 @@ mod tests {
     #[tokio::test]
     async fn a_log_with_entries_is_kept_unless_that_is_said() {
         let data = Data::new("entries");
-        data.append();
+        data.append(0);
+        reset(&data.0, false).expect("every founder writes that one");
+        data.start_node();
+        data.append(0);
+        data.append(1);
         let before = data.found();
         let refused = reset(&data.0, false).expect_err("it has an entry");
         assert!(data.found() == before, "something was written");
@@ -201,7 +205,7 @@ mod tests {
     #[tokio::test]
     async fn a_log_that_cannot_be_read_is_kept_too() {
         let data = Data::new("damaged");
-        data.append();
+        data.append(0);
         let log = data.0.join(NODE).join(LOG);
         let first = &SystemDisk.list(&log).expect("lists")[0];
         fs::write(log.join(first), "no segment").expect("writes");
