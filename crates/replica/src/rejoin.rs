@@ -1,7 +1,7 @@
 //! Whether a node that came back with an empty disk takes the place of the id it had: the meta leader's decision.
 //!
 //! Invariant: an id is retired by itself only if its name is in the node table, its recorded address answers with the
-//! new id, no group has heard it for long, all other voters have everything, and nothing else is changing.
+//! new id (one of `bootstrap.peers`, where none is recorded), no group has heard it for long, all other voters have everything, and nothing else is changing.
 //! In any other case the text says what is missing, and people may replace it by hand.
 
 use std::time::Duration;
@@ -103,6 +103,15 @@ fn reason(
     let address = &row.addresses.peer;
     match at_old_address {
         Some(there) if there == candidate => {}
+        Some(there) if there == old && address.is_empty() => {
+            return stays(format!("{old} runs, and has yet to tell its address"));
+        }
+        _ if address.is_empty() => {
+            return stays(format!(
+                "{old} never told its address, and {candidate} answers at none of bootstrap.peers; \
+                 `halley cluster replace {old} {candidate}` replaces it by hand"
+            ));
+        }
         Some(there) if there == old => {
             return stays(format!(
                 "{old} runs again at {address}, so nothing is missing; a learner that is not heard is let go after ten minutes"

@@ -141,7 +141,7 @@ impl Node {
                 Some(old) => self.outlooks(old).await,
                 None => Vec::new(),
             };
-            let there = old.and_then(|old| self.who_is_at(&state.nodes()[&old].addresses.peer));
+            let there = old.and_then(|old| self.who_is_in_place_of(&state, old, candidate));
             let after = self.config.replace_after;
             match rejoin::judge(&state, candidate, there, &outlooks, after) {
                 Judgement::Replace { old } => {
@@ -194,6 +194,17 @@ impl Node {
             result = step => Some(result),
             () = self.env.clock.sleep(time) => None,
         }
+    }
+
+    /// Who answered lately where `old` was. A founder that was lost before it told its address was at one of `bootstrap.peers`.
+    fn who_is_in_place_of(&self, state: &Meta, old: NodeId, candidate: NodeId) -> Option<NodeId> {
+        let address = &state.nodes()[&old].addresses.peer;
+        if !address.is_empty() {
+            return self.who_is_at(address);
+        }
+        let peers = self.config.peers.iter();
+        let there: Vec<_> = peers.filter_map(|peer| self.who_is_at(peer)).collect();
+        [old, candidate].into_iter().find(|it| there.contains(it))
     }
 
     /// Who answered at `address` lately.

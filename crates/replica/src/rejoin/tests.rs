@@ -31,6 +31,11 @@ fn about(name: &str) -> About {
 
 /// Voters n1 to n3, and the learner 33 called `name`.
 fn meta(name: &str) -> Meta {
+    meta_with(name, 3)
+}
+
+/// The same, where only the first voters have `announced` themselves.
+fn meta_with(name: &str, announced: u64) -> Meta {
     let mut meta = Meta::default();
     let record = FormationRecord {
         cluster: ClusterId::new(1),
@@ -42,7 +47,7 @@ fn meta(name: &str) -> Meta {
         record,
         settings: Settings::default(),
     }];
-    for node in 1..=3 {
+    for node in 1..=announced {
         let about = about(&format!("n{node}"));
         commands.push(MetaCommand::Announce {
             node: id(node),
@@ -152,4 +157,13 @@ fn every_group_must_agree() {
         why.contains("shard 1 may have heard") && why.contains("after 60 s"),
         "{why}"
     );
+}
+
+#[test]
+fn no_address_is_named_for_a_founder_that_never_told_one() {
+    let meta = meta_with("n3", 2);
+    let why = not_yet(&meta, None, &groups());
+    assert!(why.contains("at none of bootstrap.peers"), "{why}");
+    let why = not_yet(&meta, Some(id(3)), &groups());
+    assert!(why.contains("has yet to tell its address"), "{why}");
 }

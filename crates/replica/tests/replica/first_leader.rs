@@ -2,6 +2,7 @@
 
 use std::{ops::Range, time::Duration};
 
+use halley_env::MemoryDisk;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::Cluster;
@@ -104,6 +105,21 @@ async fn two_founders_that_had_begun_go_on_after_a_restart_without_the_third() {
         }
         cluster.served(others[0]).await;
         assert!(cluster.stores(others[1]).await, "without {lost}");
+        end(cluster).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_founder_whose_disk_is_lost_before_it_told_its_address_is_replaced() {
+    for lost in 0..3 {
+        let mut cluster = founders(meta_has_a_leader, 0).await;
+        cluster.cut_power(lost).await;
+        cluster.places[lost].disk = MemoryDisk::new();
+        cluster.start(lost).await;
+        sleep(cluster.replace_after).await;
+        assert!(!cluster.is_ready(lost), "the old one may come back");
+        cluster.served(lost).await;
+        assert!(cluster.stores(lost).await, "{lost}");
         end(cluster).await;
     }
 }
