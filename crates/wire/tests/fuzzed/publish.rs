@@ -153,7 +153,7 @@ fn framings_hold(event: &Event) {
             assert_eq!(payload.as_bytes(), event.data());
             payload.to_owned()
         }
-        other if other.to_ascii_lowercase().starts_with("text/") => {
+        other if other.trim_start().to_ascii_lowercase().starts_with("text/") => {
             let text = text("data").expect("a text");
             assert_eq!(text.as_bytes(), event.data());
             text.replace("\r\n", "\n").replace('\r', "\n")
