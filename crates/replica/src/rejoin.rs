@@ -1,7 +1,8 @@
 //! Whether a node that came back with an empty disk takes the place of the id it had: the meta leader's decision.
 //!
 //! Invariant: an id is retired by itself only if its name is in the node table, its recorded address answers with the
-//! new id (one of `bootstrap.peers`, where none is recorded), no group has heard it for long, all other voters have everything, and nothing else is changing.
+//! new id (one of `bootstrap.peers`, where none is recorded), no group has heard it for long, all other voters have
+//! everything, and nothing else is changing.
 //! In any other case the text says what is missing, and people may replace it by hand.
 
 use std::time::Duration;

@@ -205,8 +205,11 @@ pub(super) fn waiting(machine: &Formation, now: Duration) -> Option<String> {
         Phase::Seeking => Some(unformed(machine, now)),
         Phase::Storing(record) => Some(format!("writes the record of {record}")),
         Phase::Holding(record) => Some(unstored(machine, record, now)),
+        Phase::Beginning if !machine.clusters.is_empty() => {
+            Some("the cluster has begun; this node waits for its leader".into())
+        }
         Phase::Beginning => Some(format!(
-            "waits for a majority of the new cluster; if a disk of it is lost and that does not come, {RESET}"
+            "waits for a majority of the new cluster; if none comes because a disk is lost, {RESET}"
         )),
         Phase::Joining => Some("joins the cluster that was found".into()),
         Phase::Settled => None,

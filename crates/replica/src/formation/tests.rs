@@ -115,6 +115,9 @@ fn a_member_stores_what_it_is_offered_and_begins() {
     begun.cluster = Some(record().cluster);
     third.heard(None, &begun, NOW);
     assert_eq!(third.poll(NOW)[0], Action::Begin(record()));
+    // Only a cluster that has begun nowhere may be reset.
+    let names_reset = |node: &Formation| node.waiting(NOW).unwrap().contains("--reset");
+    assert!(names_reset(&second) && !names_reset(&third));
 }
 
 #[test]
