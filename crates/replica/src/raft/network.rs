@@ -499,3 +499,6 @@ impl RaftNetworkV2<Types> for Link {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;
