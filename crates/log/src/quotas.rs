@@ -90,8 +90,8 @@ struct State {
     known: BTreeSet<u64>,
     /// Channels that a client has paid for, and from when on it may begin them.
     begun: HashMap<(ClientAddress, u64), Duration>,
-    /// Numbered publishes that were paid for and have no answer: they may come again.
-    unanswered: BTreeSet<(ProducerId, u64)>,
+    /// Numbered publishes that have no answer, and the bytes that were paid for: they may come again.
+    unanswered: BTreeSet<((ProducerId, u64), usize)>,
 }
 
 /// Of one client: how many there are, and until when what it has used will be paid off, on the monotonic clock.
@@ -214,7 +214,7 @@ impl Quotas {
     }
 
     /// As [`Quotas::publish`], of publishes that have an order of their own, and cannot be refused one by one: how long this one has to wait for
-    /// those before it, and what it has paid. One that has had no answer yet is paid for.
+    /// those before it, and what it has paid. One that has had no answer yet is paid for, unless it comes with another size.
     pub(crate) fn wait_to_publish(
         &self,
         client: ClientAddress,
@@ -231,7 +231,7 @@ impl Quotas {
         let Some(inner) = self.of(client) else {
             return (Duration::ZERO, paid);
         };
-        if inner.state().unanswered.remove(&number) {
+        if inner.state().unanswered.remove(&(number, bytes)) {
             return (Duration::ZERO, paid);
         }
         let over = inner.pay(client, &inner.publishing(1, bytes), false).err();
@@ -348,7 +348,7 @@ impl Drop for Paid {
         match self.fate {
             Fate::Done => {}
             Fate::Refused => inner.give_back(self.client, &inner.publishing(1, self.bytes)),
-            Fate::Unknown => inner.state().note_unanswered(self.number),
+            Fate::Unknown => inner.state().note_unanswered(self.number, self.bytes),
         }
     }
 }
@@ -498,11 +498,11 @@ impl State {
         self.begun.insert((client, name), now + wait);
     }
 
-    fn note_unanswered(&mut self, number: (ProducerId, u64)) {
+    fn note_unanswered(&mut self, number: (ProducerId, u64), bytes: usize) {
         if self.unanswered.len() >= UNANSWERED_MAX {
             self.unanswered.clear();
         }
-        self.unanswered.insert(number);
+        self.unanswered.insert((number, bytes));
     }
 
     /// The account of `client`, opened if need be.

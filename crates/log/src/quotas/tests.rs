@@ -70,6 +70,23 @@ async fn rates_allow_what_they_say_and_tell_when_to_come_back() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_number_that_comes_again_is_paid_for_only_with_the_same_size() {
+    const RATE: usize = BATCH_BYTES_MAX;
+    let config = QuotaConfig {
+        bytes_per_second: RATE.try_into().expect("it fits"),
+        ..QuotaConfig::default()
+    };
+    let quotas = Quotas::new(config, Arc::new(SystemClock::new()));
+    quotas.publish(client(1), 1, 2 * RATE).expect("all at once");
+    let unanswered = |bytes| {
+        let (wait, mut paid) = quotas.wait_to_publish(client(1), (ProducerId([1; 16]), 1), bytes);
+        paid.fate = Fate::Unknown;
+        wait.as_secs()
+    };
+    assert_eq!([0, RATE, RATE].map(unanswered), [0, 1, 0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_channel_that_waits_is_begun_by_no_other_way() {
     let quotas = quotas();
     let wait = |name| quotas.wait_to_begin_channel(client(1), name).as_secs();
