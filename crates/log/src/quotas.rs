@@ -2,6 +2,8 @@
 //!
 //! Invariant: what is refused was not begun. A client is an address; who has none, a part of this program, has no quota.
 
+mod numbered;
+
 use std::{
     collections::{BTreeSet, HashMap},
     sync::{Arc, Mutex, MutexGuard},
@@ -10,15 +12,16 @@ use std::{
 
 use halley_env::Clock;
 use halley_shard::{
-    ClientAddress, ProducerId,
+    ClientAddress,
     limits::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX},
 };
 use thiserror::Error;
 
+use numbered::Unanswered;
+pub(crate) use numbered::{Fate, Numbered, Paid};
+
 /// Channels that are known to be there, at most: then they are looked up again.
 const KNOWN_MAX: usize = 65_536;
-/// Publishes without an answer that are remembered, at most: then they are paid for again.
-const UNANSWERED_MAX: usize = 65_536;
 /// Accounts before those that say nothing any more are closed.
 const ACCOUNTS_MIN: usize = 1_024;
 
@@ -90,8 +93,7 @@ struct State {
     known: BTreeSet<u64>,
     /// Channels that a client has paid for, and from when on it may begin them.
     begun: HashMap<(ClientAddress, u64), Duration>,
-    /// Numbered publishes that have no answer, and the bytes that were paid for: they may come again.
-    unanswered: BTreeSet<((ProducerId, u64), usize)>,
+    unanswered: Unanswered,
 }
 
 /// Of one client: how many there are, and until when what it has used will be paid off, on the monotonic clock.
@@ -213,32 +215,6 @@ impl Quotas {
         prices.iter().flatten().any(|price| price.limit > 0)
     }
 
-    /// As [`Quotas::publish`], of publishes that have an order of their own, and cannot be refused one by one: how long this one has to wait for
-    /// those before it, and what it has paid. One that has had no answer yet is paid for, unless it comes with another size.
-    pub(crate) fn wait_to_publish(
-        &self,
-        client: ClientAddress,
-        number: (ProducerId, u64),
-        bytes: usize,
-    ) -> (Duration, Paid) {
-        let paid = Paid {
-            quotas: self.clone(),
-            client,
-            number,
-            bytes,
-            fate: Fate::Refused,
-        };
-        let Some(inner) = self.of(client) else {
-            return (Duration::ZERO, paid);
-        };
-        if inner.state().unanswered.remove(&(number, bytes)) {
-            return (Duration::ZERO, paid);
-        }
-        let over = inner.pay(client, &inner.publishing(1, bytes), false).err();
-        let wait = over.and_then(|over| over.retry_after);
-        (wait.unwrap_or_default(), paid)
-    }
-
     /// Whether channels are counted that `client` begins.
     pub(crate) fn counts_channels(&self, client: ClientAddress) -> bool {
         let inner = self.of(client);
@@ -316,40 +292,6 @@ impl Quotas {
             client,
             quota,
         }))
-    }
-}
-
-/// What was paid for a numbered publish, until it is known what became of that.
-#[derive(Debug)]
-pub(crate) struct Paid {
-    quotas: Quotas,
-    client: ClientAddress,
-    number: (ProducerId, u64),
-    bytes: usize,
-    pub(crate) fate: Fate,
-}
-
-/// What became of a publish that was paid for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
-    /// It has its answer.
-    Done,
-    /// Nothing was stored, or sent yet: it is paid back.
-    Refused,
-    /// It may be stored, as where its caller went away. Should it come again, it is paid for.
-    Unknown,
-}
-
-impl Drop for Paid {
-    fn drop(&mut self) {
-        let Some(inner) = self.quotas.of(self.client) else {
-            return;
-        };
-        match self.fate {
-            Fate::Done => {}
-            Fate::Refused => inner.give_back(self.client, &inner.publishing(1, self.bytes)),
-            Fate::Unknown => inner.state().note_unanswered(self.number, self.bytes),
-        }
     }
 }
 
@@ -496,13 +438,6 @@ impl State {
             self.begun.clear();
         }
         self.begun.insert((client, name), now + wait);
-    }
-
-    fn note_unanswered(&mut self, number: (ProducerId, u64), bytes: usize) {
-        if self.unanswered.len() >= UNANSWERED_MAX {
-            self.unanswered.clear();
-        }
-        self.unanswered.insert((number, bytes));
     }
 
     /// The account of `client`, opened if need be.

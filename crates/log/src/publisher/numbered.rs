@@ -1,7 +1,7 @@
 //! The publishes of a client's numbered stream. Those that need not wait go to their shard together.
 //!
-//! Invariant: none is refused for a quota, since all behind it would miss it: it waits for its turn. What comes again is paid
-//! for once.
+//! Invariant: none is refused for a quota, since all behind it would miss it: it waits for its turn. One whose outcome
+//! is unknown here comes again without charge for ten minutes.
 
 use std::{borrow::Borrow, mem, time::Duration};
 
@@ -12,7 +12,7 @@ use halley_shard::{
 use super::{PublishError, PublishResult, Publisher, Submission, add_results};
 use crate::{
     LogError,
-    quotas::{Fate, Paid},
+    quotas::{Fate, Numbered, Paid},
 };
 
 /// What a publish of a numbered stream says of itself (`PublishStream`, docs/protocols/grpc.md).
@@ -26,7 +26,7 @@ pub struct Stream {
     pub previous: Option<u64>,
 }
 
-/// A numbered publish that its client has paid for; dropped unpublished, it is paid back.
+/// A numbered publish that its client has paid for; dropped unpublished, it gets back what it has paid itself.
 #[derive(Debug)]
 pub struct Admission {
     client: ClientAddress,
@@ -108,8 +108,12 @@ impl Publisher {
         publication: &Publication,
     ) -> Admission {
         let quotas = &self.quotas;
-        let number = (stream.producer, stream.sequence);
-        let (wait, paid) = quotas.wait_to_publish(client, number, publication.content.data.len());
+        let (wait, paid) = quotas.wait_to_publish(client, || Numbered {
+            producer: stream.producer,
+            sequence: stream.sequence,
+            channel: publication.channel.hash64(),
+            bytes: publication.content.data.len(),
+        });
         Admission {
             client,
             stream,

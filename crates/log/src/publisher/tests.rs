@@ -297,6 +297,34 @@ async fn what_is_sent_again_and_again_is_paid_for_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn one_number_does_not_pay_for_other_channels_or_sizes() {
+    let others: [fn(usize) -> Publication; 2] = [
+        |n| publication(&format!("/{n}"), "x"),
+        |n| publication("/a", &"x".repeat(n)),
+    ];
+    for other in others {
+        let config = QuotaConfig {
+            publishes_per_second: 10,
+            ..QuotaConfig::default()
+        };
+        let publisher = over(&Script::new([])).within(Quotas::new(config, Env::system().clock));
+        let client = ClientAddress::from(std::net::IpAddr::from([192, 0, 2, 1]));
+        let stream = Stream {
+            producer: ProducerId([3; 16]),
+            sequence: 1,
+            previous: None,
+        };
+        for n in 0..500 {
+            let publish = publisher.publish_numbered_from(client, stream, other(n), DEADLINE);
+            let unanswered = tokio::time::timeout(Duration::from_millis(1), publish).await;
+            assert!(unanswered.is_err());
+        }
+        let more = publisher.quotas().publish(client, 100, 0);
+        more.expect_err("each was paid for");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn results_of_many_shards_come_in_the_order_asked_for() {
     let config = MemoryConfig {
         cluster: ClusterId::new(1),

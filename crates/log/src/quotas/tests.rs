@@ -3,8 +3,16 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use halley_env::SystemClock;
+use halley_shard::ProducerId;
 
 use super::*;
+
+const FIRST: Numbered = Numbered {
+    producer: ProducerId([1; 16]),
+    sequence: 1,
+    channel: 1,
+    bytes: 1,
+};
 
 fn quotas() -> Quotas {
     let config = QuotaConfig {
@@ -56,7 +64,7 @@ async fn rates_allow_what_they_say_and_tell_when_to_come_back() {
     publish(1).expect_err("nothing is left");
     // Those that have an order wait for one another.
     let waits = [(); 3].map(|()| {
-        let (wait, mut paid) = quotas.wait_to_publish(client(1), (ProducerId([1; 16]), 1), 1);
+        let (wait, mut paid) = quotas.wait_to_publish(client(1), || FIRST);
         paid.fate = Fate::Done;
         wait.as_millis()
     });
@@ -69,21 +77,53 @@ async fn rates_allow_what_they_say_and_tell_when_to_come_back() {
     assert_eq!(over.retry_after.expect("a time").as_secs(), 10);
 }
 
+/// Whether `publish` is charged, which then ends as `fate` says.
+fn is_charged(quotas: &Quotas, publish: Numbered, fate: Fate) -> bool {
+    // From here on, what is charged has to wait.
+    while quotas.publish(client(1), 1, 0).is_ok() {}
+    let (wait, mut paid) = quotas.wait_to_publish(client(1), || publish);
+    paid.fate = fate;
+    !wait.is_zero()
+}
+
 #[tokio::test(start_paused = true)]
-async fn a_number_that_comes_again_is_paid_for_only_with_the_same_size() {
-    const RATE: usize = BATCH_BYTES_MAX;
-    let config = QuotaConfig {
-        bytes_per_second: RATE.try_into().expect("it fits"),
-        ..QuotaConfig::default()
+async fn only_the_same_publish_comes_again_for_free() {
+    let quotas = quotas();
+    assert!(is_charged(&quotas, FIRST, Fate::Unknown));
+    let larger = Numbered { bytes: 2, ..FIRST };
+    assert!(is_charged(&quotas, larger, Fate::Done));
+    let elsewhere = Numbered {
+        channel: 2,
+        ..FIRST
     };
-    let quotas = Quotas::new(config, Arc::new(SystemClock::new()));
-    quotas.publish(client(1), 1, 2 * RATE).expect("all at once");
-    let unanswered = |bytes| {
-        let (wait, mut paid) = quotas.wait_to_publish(client(1), (ProducerId([1; 16]), 1), bytes);
-        paid.fate = Fate::Unknown;
-        wait.as_secs()
-    };
-    assert_eq!([0, RATE, RATE].map(unanswered), [0, 1, 0]);
+    assert!(is_charged(&quotas, elsewhere, Fate::Done));
+    assert!(!is_charged(&quotas, FIRST, Fate::Done));
+    assert!(is_charged(&quotas, FIRST, Fate::Done), "it had its answer");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_publish_is_charged_again_once_its_shard_may_have_forgotten_it() {
+    let quotas = quotas();
+    let mut charged = Vec::new();
+    for _ in 0..4 {
+        charged.push(is_charged(&quotas, FIRST, Fate::Unknown));
+        tokio::time::advance(Duration::from_secs(4 * 60)).await;
+    }
+    assert_eq!(charged, [true, false, false, true]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_copy_does_not_get_back_what_the_first_one_has_paid() {
+    let quotas = quotas();
+    let publish = |fate| quotas.wait_to_publish(client(1), || FIRST).1.fate = fate;
+    quotas.publish(client(1), 1_999, 0).expect("all but one");
+    publish(Fate::Refused);
+    publish(Fate::Unknown);
+    publish(Fate::Refused);
+    quotas.publish(client(1), 1, 0).expect_err("one is paid");
+    assert!(!is_charged(&quotas, FIRST, Fate::Done));
+    tokio::time::advance(Duration::from_millis(1)).await;
+    quotas.publish(client(1), 1, 0).expect("and only one");
 }
 
 #[tokio::test(start_paused = true)]

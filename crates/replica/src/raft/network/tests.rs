@@ -61,7 +61,7 @@ async fn link(forgotten: u64) -> Link {
     let mut log = GroupLog::new(wal.clone(), GROUP);
     let appended = log.append((0..=LAST).map(entry), IOFlushed::noop()).await;
     appended.expect("entries in order");
-    // Only what is written is forgotten, and the vote is written behind the entries.
+    // Only what is written is forgotten, and the vote is written behind the entries. `InlineSpawn` ends that step before this goes on.
     let saved = log.save_vote(&Vote::new_committed(1, 1)).await;
     saved.expect("a vote");
     wal.forget(GROUP, forgotten);
