@@ -34,6 +34,8 @@ const TRIMMED: u64 = 40;
 const BYTES_MAX: u64 = 1 << 40;
 /// More bytes than the keys of ten minutes of `pressure` have. All its publishers have one address, and use up a client's usual share.
 const KEY_BYTES_MAX: u64 = 1 << 32;
+/// Room for the logs and snapshots of shards with those keys (docs/disks.md, "How much it needs").
+const PRESSURE_DISK_BYTES: u64 = 4 << 30;
 
 /// A kind of run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -159,6 +161,7 @@ fn courses(wanted: &Wanted, can: &[Kind]) -> Vec<Course> {
                     format!("--retention-client-key-bytes-max={KEY_BYTES_MAX}"),
                     format!("--retention-shard-key-bytes-max={KEY_BYTES_MAX}"),
                 ],
+                disk_bytes: PRESSURE_DISK_BYTES,
                 ..Course::new("pressure", wanted, Drive::Storm(kinds.into()))
             }]
         }

@@ -33,8 +33,8 @@ const WHOLE_WITHIN: Duration = Duration::from_secs(180);
 const SALVAGED_WITHIN: Duration = Duration::from_secs(15);
 /// How long a node may take to end when it is asked to.
 const ENDS_WITHIN: Duration = Duration::from_secs(60);
-/// Bytes of a replica's disk; a sparse file.
-const DISK: u64 = 1 << 30;
+/// Bytes of a replica's disk, as a rule; a sparse file.
+pub(crate) const DISK: u64 = 1 << 30;
 
 /// What every node of a run is told.
 const ARGUMENTS: &[&str] = &[
@@ -72,6 +72,7 @@ pub(crate) async fn begin(
     plan: &Plan,
     load: impl FnOnce(Vec<Door>) -> LoadPlan,
     more: &[String],
+    disk_bytes: u64,
 ) -> anyhow::Result<Arc<Field>> {
     let key = Key::create(&stage.halley, &stage.directory)?;
     let mut arguments = arguments(plan, more);
@@ -82,7 +83,7 @@ pub(crate) async fn begin(
         directory: stage.directory.clone(),
         replicas: u8::try_from(plan.replicas).expect("a few"),
         edges: u8::try_from(plan.edges).expect("a few"),
-        disk_bytes: DISK,
+        disk_bytes,
         arguments,
     })?;
     for node in world.nodes() {

@@ -66,6 +66,8 @@ pub(super) struct Course {
     pub(super) retained: (u64, u64),
     /// What its nodes are told beside.
     pub(super) arguments: Vec<String>,
+    /// Of each replica.
+    pub(super) disk_bytes: u64,
     pub(super) drive: Drive,
     /// Syncs of its replicas do nothing: what is acknowledged is not on their disks.
     pub(super) lying: bool,
@@ -105,6 +107,7 @@ impl Course {
             stay_ms: None,
             retained: (KEPT, TRIMMED),
             arguments: Vec::new(),
+            disk_bytes: story::DISK,
             drive,
             lying: false,
         }
@@ -130,7 +133,8 @@ impl Course {
         emptied(directory)?;
         let left = || format!("what is left of it: {}", directory.display());
         let told = [retention(self.retained), self.arguments.clone()].concat();
-        let field = story::begin(&stage, &self.plan, |nodes| self.load(nodes), &told).await;
+        let load = |nodes| self.load(nodes);
+        let field = story::begin(&stage, &self.plan, load, &told, self.disk_bytes).await;
         let played = self.play(field.with_context(left)?, owed).await;
         let verdict = report::verdict(&played.history);
         report::ledger(&played.run, &verdict, played.problems.len());
