@@ -282,6 +282,7 @@ impl DataRoom {
         let mut seen = Seen {
             fill: fill(space.available, least, again, was_full),
             free: space.available,
+            full_bytes: least,
             brim_bytes: brim(least).saturating_sub(self.ballast),
             inodes: inodes.map(|inodes| inodes.available),
             ..Seen::default()

@@ -20,6 +20,8 @@ use crate::{
 
 /// Bytes that a remembered key is charged beyond its own.
 const KEY_OVERHEAD_BYTES: u64 = 160;
+/// The same in a snapshot: three lengths, the fingerprint, the event's place and time, and the client.
+const KEY_STORED_OVERHEAD_BYTES: u64 = 48;
 
 /// A key in its scope and channel.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -90,6 +92,12 @@ impl Keys {
     /// How many there are.
     pub(crate) fn len(&self) -> usize {
         self.all.len()
+    }
+
+    /// About what they take in a snapshot.
+    pub(crate) fn stored_bytes(&self) -> u64 {
+        let in_memory_only = self.len() as u64 * (KEY_OVERHEAD_BYTES - KEY_STORED_OVERHEAD_BYTES);
+        self.usage.total().saturating_sub(in_memory_only)
     }
 
     pub(crate) fn new() -> Self {

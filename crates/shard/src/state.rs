@@ -250,6 +250,12 @@ impl Shard {
         self.windows.bytes() + remembered + self.sessions.bytes as u64
     }
 
+    /// About what the same take in a snapshot, where keys are much smaller.
+    #[must_use]
+    pub fn stored_bytes(&self) -> u64 {
+        self.estimated_bytes() - self.keys.usage.total() + self.keys.stored_bytes()
+    }
+
     /// The stamp of the newest command: running time, which never goes back. Events tell [`Shard::now`].
     #[must_use]
     pub fn time(&self) -> Time {

@@ -33,6 +33,8 @@ pub(super) struct Asked {
     /// Whose old files were looked after last.
     last: Option<GroupId>,
     copying: Copying,
+    /// Whether the disk was short of room for the next snapshots.
+    was_short: bool,
 }
 
 impl Asked {
@@ -205,14 +207,17 @@ impl Node {
             group.forget_applied(asked.applied.entry(group.id()).or_default());
         }
         let full = self.full.load(Ordering::Acquire);
+        let short = self.is_short_of_room(asked.was_short);
+        asked.was_short = short;
+        let scarce = full || short;
         let is_late = |group: &Arc<Group>| {
             let due = self.snapshot_due(group.id());
             group.snapshot_overdue(due) > limits::SNAPSHOT_LATE_BYTES
         };
         // Only behind a snapshot that is whole can the log be cut.
         let late = self.groups().iter().any(is_late);
-        self.ground.snapshots.hurry(full || late);
-        if full {
+        self.ground.snapshots.hurry(scarce || late);
+        if scarce {
             self.remove_useless_snapshots().await;
         }
         // A purge is itself written to the log.
@@ -223,16 +228,17 @@ impl Node {
             let id = shard.group.id();
             let asked = asked.upto.entry(id).or_default();
             let due = self.own_snapshot_fits(&shard.group);
-            shard.group.keep_log(due, full, asked).await;
+            shard.group.keep_log(due, scarce, asked).await;
         }
         if let Some(meta) = self.meta() {
             let asked = asked.upto.entry(META).or_default();
             let due = self.own_snapshot_fits(&meta.group);
-            meta.group.keep_log(due, full, asked).await;
+            meta.group.keep_log(due, scarce, asked).await;
         }
         // On a full disk, too: leaders go on sending entries, and one old entry keeps every file behind it.
-        if !asked.copying.is_under_way() && !self.snapshot_early().await {
-            self.let_old_files_go(full, asked).await;
+        let lacks_bytes = short || held(&self.disk_seen).lacks_bytes();
+        if !asked.copying.is_under_way() && !(lacks_bytes && self.snapshot_early().await) {
+            self.let_old_files_go(full, lacks_bytes, asked).await;
         }
     }
 
@@ -248,40 +254,9 @@ impl Node {
         }
     }
 
-    /// On a full disk, begins one snapshot before it is due, if that fits and frees more than it takes; whether it did.
-    async fn snapshot_early(&self) -> bool {
-        let seen = *held(&self.disk_seen);
-        if !seen.lacks_bytes() || !seen.takes_new_files() || self.ground.bookings.bytes() > 0 {
-            return false;
-        }
-        let segment = self.config.keeping.segment_bytes;
-        let for_leaders_entries = if seen.fill == Fill::Brim { 0 } else { segment };
-        let (mut candidates, mut kept_anyway) = (Vec::new(), 0);
-        for shard in self.shards() {
-            let log = self.ground.wal.state(shard.group.id());
-            let bytes = shard.source.with(|feed| feed.shard().estimated_bytes());
-            if shard.group.bytes_freed_by_a_snapshot() > bytes + segment
-                && self.log_may_take(0, 2 * bytes + for_leaders_entries)
-            {
-                candidates.push((&shard.group, log.segments, bytes));
-            } else if log.bytes > limits::COPY_FORWARD_BYTES_MAX {
-                kept_anyway = log.segments.max(kept_anyway);
-            }
-        }
-        for (group, segments, bytes) in candidates {
-            // All groups share the files.
-            if segments.saturating_sub(kept_anyway) * segment > bytes {
-                group.begin_snapshot().await;
-                // One that found no room may be pausing, and must not hold up copies.
-                return !group.snapshot_room.is_awaited();
-            }
-        }
-        false
-    }
-
     /// Whether so many `bytes` may be written to the log once `others` have taken so many. On a full disk they must leave a part of a
     /// segment for purges and votes.
-    fn log_may_take(&self, bytes: u64, others: u64) -> bool {
+    pub(super) fn log_may_take(&self, bytes: u64, others: u64) -> bool {
         let mut seen = *held(&self.disk_seen);
         seen.free = seen.free.saturating_sub(others);
         let segment = self.config.keeping.segment_bytes.max(1);
@@ -289,7 +264,7 @@ impl Node {
         bytes + segment / limits::RESERVED_PART_OF_SEGMENT <= room
     }
 
-    /// Segments that a group with a short log may keep on a full disk: as many as long logs keep anyway, or as copies of all short
+    /// Segments that a group with a short log may keep where bytes are scarce: as many as long logs keep anyway, or as copies of all short
     /// ones would take twice. Without that they would be copied for ever.
     fn segments_of_a_short_log(&self) -> u64 {
         let (mut kept_anyway, mut copies) = (0, 0);
@@ -304,9 +279,8 @@ impl Node {
     }
 
     /// Has the entries that keep old files of the log copied, or replaced by snapshots.
-    async fn let_old_files_go(&self, full: bool, asked: &mut Asked) {
+    async fn let_old_files_go(&self, full: bool, lacks_bytes: bool, asked: &mut Asked) {
         let (mut groups, mut to_copy) = (self.groups(), Vec::new());
-        let lacks_bytes = held(&self.disk_seen).lacks_bytes();
         groups.sort_by_key(|group| asked.turn(group.id()));
         for group in groups {
             let state = self.ground.wal.state(group.id());

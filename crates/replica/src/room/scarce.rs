@@ -12,6 +12,8 @@ pub(crate) struct Seen {
     pub(crate) fill: Fill,
     /// Bytes that may still be written, at most.
     pub(crate) free: u64,
+    /// With fewer the disk is full.
+    pub(crate) full_bytes: u64,
     /// With fewer the disk is at the brim, even once the ballast has gone.
     pub(crate) brim_bytes: u64,
     /// Files that may still be made, where the file system counts them.

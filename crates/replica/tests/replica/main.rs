@@ -21,6 +21,7 @@ mod replacing;
 mod retention;
 mod silent;
 mod slow_replicas;
+mod small_disks;
 mod snapshots;
 mod spare;
 mod stale_tables;

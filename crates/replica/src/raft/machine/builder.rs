@@ -6,7 +6,7 @@ use std::{
     io,
     sync::{
         Arc, Weak,
-        atomic::{AtomicU32, Ordering},
+        atomic::{AtomicBool, AtomicU32, Ordering},
     },
 };
 
@@ -31,6 +31,7 @@ pub(crate) struct SnapshotRoom {
     for_log: u64,
     /// Tries without room since the last snapshot that was written.
     failures: AtomicU32,
+    is_in_use: AtomicBool,
     bookings: Bookings,
 }
 
@@ -39,6 +40,7 @@ impl SnapshotRoom {
         Arc::new(Self {
             for_log,
             failures: AtomicU32::new(0),
+            is_in_use: AtomicBool::new(false),
             bookings: bookings.clone(),
         })
     }
@@ -46,6 +48,11 @@ impl SnapshotRoom {
     /// Whether the last try found none.
     pub(crate) fn is_awaited(&self) -> bool {
         self.failures.load(Ordering::Relaxed) > 0
+    }
+
+    /// Whether a snapshot is being measured or written, or the oldest one is being freed behind it.
+    pub(crate) fn is_in_use(&self) -> bool {
+        self.is_in_use.load(Ordering::Relaxed)
     }
 
     /// Books room in what is `free`. The bytes of a snapshot that may not fit are counted first, without writing them.
@@ -126,7 +133,10 @@ impl RaftSnapshotBuilder<Types> for Builder {
     async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
         let frozen = self.frozen.take();
         let frozen = frozen.ok_or_else(|| io::Error::other("a builder builds once"))?;
-        match self.write(frozen).await {
+        self.room.is_in_use.store(true, Ordering::Relaxed);
+        let written = self.write(frozen).await;
+        self.room.is_in_use.store(false, Ordering::Relaxed);
+        match written {
             Ok(file) => {
                 self.room.failures.store(0, Ordering::Relaxed);
                 metrics::counter!("halley_replica_snapshots_written_total").increment(1);

@@ -1,0 +1,200 @@
+//! Snapshots before they are due. Only behind a snapshot can a log be cut, so a log that has used up the room for one stays for good.
+//!
+//! Invariant: none is begun unless it fits, with those that must follow it, and they are expected to free more than they take.
+
+use std::{cmp::Reverse, sync::Arc};
+
+use super::{Node, held};
+use crate::{group::Group, limits, room::Fill, shard::Shard};
+
+/// The bytes of a shard's newest snapshot, and about those of its next.
+#[derive(Clone, Copy, Debug)]
+struct Sizes {
+    newest: u64,
+    next: u64,
+}
+
+impl Sizes {
+    /// What the next one takes for good, once it has replaced the newest.
+    const fn growth(self) -> u64 {
+        self.next.saturating_sub(self.newest)
+    }
+}
+
+/// Free bytes with which these shards can write their next snapshots, one after the other.
+fn needed(shards: &[Sizes]) -> u64 {
+    let for_a_while = shards.iter().map(|it| it.next - it.growth()).max();
+    shards.iter().map(|it| it.growth()).sum::<u64>() + for_a_while.unwrap_or(0)
+}
+
+/// A shard whose log is too long to be copied forward.
+#[derive(Clone, Copy, Debug)]
+struct LongLog {
+    snapshots: Sizes,
+    /// Bytes of the old files that it keeps, and about those that it would keep behind its next snapshot.
+    keeps: u64,
+    would_keep: u64,
+}
+
+/// Whether the snapshots of the first few `logs`, which are sorted by what they keep, free more than a `segment` beyond what they take.
+/// All groups share the files, so one goes only when no log keeps it. `fits` tells of a snapshot's bytes, behind others' growth.
+fn frees_files(logs: &[LongLog], segment: u64, fits: impl Fn(u64, u64) -> bool) -> bool {
+    let (mut growth, mut cost, mut left) = (0, 0, 0);
+    for (place, log) in logs.iter().enumerate() {
+        let sizes = log.snapshots;
+        if !fits(sizes.next, growth) {
+            return false;
+        }
+        growth += sizes.growth();
+        cost += (sizes.next / limits::EARLY_SNAPSHOT_COST_MAX).max(sizes.growth());
+        left = log.would_keep.max(left);
+        let others = logs.get(place + 1).map_or(0, |other| other.keeps);
+        if logs[0].keeps > left.max(others) + cost + segment {
+            return true;
+        }
+    }
+    false
+}
+
+impl Node {
+    fn snapshot_sizes(&self, shard: &Shard) -> Sizes {
+        let newest = self.ground.snapshots.newest(shard.group.id());
+        Sizes {
+            newest: newest.map_or(0, |newest| newest.length),
+            next: shard.source.with(|feed| feed.shard().stored_bytes()),
+        }
+    }
+
+    /// Whether the shards' next snapshots would fill the disk, or one has found no room. It `was` so at the last look.
+    pub(super) fn is_short_of_room(&self, was: bool) -> bool {
+        let seen = *held(&self.disk_seen);
+        let (mut sizes, mut under_way, mut waits) = (Vec::new(), None, false);
+        for shard in self.shards() {
+            let (own, room) = (self.snapshot_sizes(shard), &shard.group.snapshot_room);
+            if room.is_in_use() {
+                *under_way.get_or_insert(0) += own.next;
+            }
+            waits |= room.is_awaited();
+            sizes.push(own);
+        }
+        // As it was before those that are under way began; until they have booked their room, this is too much.
+        let free = seen.free.saturating_add(under_way.unwrap_or(0));
+        let free = free.saturating_sub(self.ground.bookings.bytes());
+        let needed = seen.full_bytes + needed(&sizes);
+        let is_short = waits || free < needed || (was && under_way.is_some());
+        // A full disk has its own notice.
+        let notice = (is_short && seen.scarce.is_none()).then(|| {
+            let free = seen.free;
+            format!(
+                "the disk is short of room: {free} bytes are free, and about {needed} are needed for \
+                 the next snapshots; they come early, and older ones are not kept"
+            )
+        });
+        self.notice_of_change("room", notice.unwrap_or_default());
+        is_short
+    }
+
+    /// The shards with long logs, first that which keeps most files.
+    fn long_logs(&self) -> (Vec<&Arc<Group>>, Vec<LongLog>) {
+        let long = self.shards().iter().filter_map(|shard| {
+            let log = self.ground.wal.state(shard.group.id());
+            (log.bytes > limits::COPY_FORWARD_BYTES_MAX).then(|| {
+                let keeps = log.segments * self.config.keeping.segment_bytes;
+                let freed = shard.group.bytes_freed_by_a_snapshot();
+                let part_left = log.bytes.saturating_sub(freed) as f64 / log.bytes as f64;
+                let log = LongLog {
+                    snapshots: self.snapshot_sizes(shard),
+                    keeps,
+                    would_keep: (keeps as f64 * part_left) as u64,
+                };
+                (&shard.group, log)
+            })
+        });
+        let mut long: Vec<_> = long.collect();
+        long.sort_by_key(|(_, log)| Reverse(log.keeps));
+        long.into_iter().unzip()
+    }
+
+    /// Begins one snapshot before it is due, if that leads to more room; whether it did.
+    pub(super) async fn snapshot_early(&self) -> bool {
+        let seen = *held(&self.disk_seen);
+        let is_busy = |shard: &Arc<Shard>| shard.group.snapshot_room.is_in_use();
+        if !seen.takes_new_files()
+            || self.ground.bookings.bytes() > 0
+            || self.shards().iter().any(is_busy)
+        {
+            return false;
+        }
+        let segment = self.config.keeping.segment_bytes;
+        let for_leaders_entries = if seen.fill == Fill::Brim { 0 } else { segment };
+        let fits = |bytes: u64, others: u64| {
+            let needed = others + bytes + bytes.min(segment) + for_leaders_entries;
+            needed <= seen.free && self.log_may_take(0, needed)
+        };
+        let (groups, logs) = self.long_logs();
+        if !frees_files(&logs, segment, fits) {
+            return false;
+        }
+        groups[0].begin_snapshot().await;
+        // One that found no room may be pausing, and must not hold up copies.
+        !groups[0].snapshot_room.is_awaited()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SEGMENT: u64 = 16;
+
+    const fn log(newest: u64, next: u64, keeps: u64, would_keep: u64) -> LongLog {
+        LongLog {
+            snapshots: Sizes { newest, next },
+            keeps,
+            would_keep,
+        }
+    }
+
+    fn frees(logs: &[LongLog], free: u64) -> bool {
+        frees_files(logs, SEGMENT, |bytes, others| bytes + others <= free)
+    }
+
+    #[test]
+    fn snapshots_need_what_they_grow_and_room_for_the_largest_that_is_replaced() {
+        let sizes = |all: &[(u64, u64)]| {
+            let all = all.iter().map(|&(newest, next)| Sizes { newest, next });
+            needed(&all.collect::<Vec<_>>())
+        };
+        assert_eq!(sizes(&[]), 0);
+        assert_eq!(sizes(&[(100, 100), (70, 70)]), 100);
+        assert_eq!(sizes(&[(0, 100), (0, 70)]), 170);
+        assert_eq!(sizes(&[(100, 110), (70, 90)]), 130);
+        assert_eq!(sizes(&[(500, 10)]), 10);
+    }
+
+    #[test]
+    fn a_quiet_shard_is_written_for_the_files_that_it_keeps_of_a_busy_one() {
+        assert!(frees(&[log(10, 10, 640, 0), log(400, 400, 320, 0)], 50));
+    }
+
+    #[test]
+    fn none_is_begun_where_one_that_must_follow_does_not_fit() {
+        let logs = [log(0, 100, 640, 0), log(0, 100, 640, 0)];
+        assert!(frees(&logs, 200));
+        assert!(!frees(&logs, 199));
+    }
+
+    #[test]
+    fn none_is_begun_that_frees_too_little() {
+        // It takes what it frees; its log stays; it writes more than eight bytes for one.
+        for logs in [
+            log(0, 624, 640, 0),
+            log(9, 9, 640, 624),
+            log(4_992, 4_992, 640, 0),
+        ] {
+            assert!(!frees(&[logs], u64::MAX), "{logs:?}");
+        }
+        assert!(frees(&[log(4_984, 4_984, 640, 0)], u64::MAX));
+        assert!(!frees(&[], u64::MAX));
+    }
+}
