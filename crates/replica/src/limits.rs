@@ -77,6 +77,8 @@ pub(crate) const SHARDS_DEFAULT: ShardCount =
     ShardCount::new(1).expect("one is a number of shards");
 /// Bytes of a group's own log beyond those that made a snapshot due, after which it is written in a hurry.
 pub(crate) const SNAPSHOT_LATE_BYTES: u64 = 48 * 1024 * 1024;
+/// Segments by which the log may grow at least while snapshots are written before their time, without filling the disk.
+pub(crate) const EARLY_SNAPSHOT_SEGMENTS: u64 = 2;
 /// A snapshot before its time writes at most so many bytes for each that it frees.
 pub(crate) const EARLY_SNAPSHOT_COST_MAX: u64 = 8;
 /// How long a snapshot from a leader pauses at the brim before it is given up: a few looks at the disk.

@@ -250,10 +250,20 @@ impl Shard {
         self.windows.bytes() + remembered + self.sessions.bytes as u64
     }
 
-    /// About what the same take in a snapshot, where keys are much smaller.
+    /// About what its snapshot takes, in bytes. Keys and small events take much less there than they count for.
     #[must_use]
     pub fn stored_bytes(&self) -> u64 {
-        self.estimated_bytes() - self.keys.usage.total() + self.keys.stored_bytes()
+        /// Beyond an event's own bytes: its place and time, and some lengths.
+        const EVENT_BYTES: usize = 16;
+        /// A name of usual length, and a floor.
+        const CHANNEL_BYTES: usize = 48;
+        const TOMBSTONE_BYTES: usize = 20;
+        let windows = &self.windows;
+        let not_stored = windows.count() * (crate::limits::EVENT_OVERHEAD_BYTES - EVENT_BYTES);
+        let names = windows.len() * CHANNEL_BYTES + self.graves.by_age.len() * TOMBSTONE_BYTES;
+        let remembered = self.keys.stored_bytes() + self.producers.estimated_bytes();
+        let events = windows.bytes().saturating_sub(not_stored as u64);
+        events + remembered + (names + self.sessions.bytes) as u64
     }
 
     /// The stamp of the newest command: running time, which never goes back. Events tell [`Shard::now`].

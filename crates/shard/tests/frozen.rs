@@ -216,3 +216,51 @@ fn a_publish_behind_a_frozen_view_touches_few_events_of_its_channel() {
     // The two ends of the shard's index, which has longer parts than a window.
     assert!(touched <= 512, "{touched}");
 }
+
+/// A node goes by this to tell when its disk is short of room for snapshots.
+#[test]
+fn the_size_of_a_snapshot_is_known_beforehand() {
+    // Channels, bytes of an event, whether it has a key, and whether it is kept.
+    for case in [
+        (100, 0, false, true),
+        (100, 1_000, false, true),
+        (1, 0, true, true),
+        (50_000, 0, false, false),
+    ] {
+        let (channels, bytes, keyed, kept) = case;
+        let mut settings = Settings::default();
+        settings.retention.age_max_ms = Some(1_000);
+        let mut shard = Shard::new(settings);
+        for sequence in 0..50_000 {
+            let channel = format!("/users/{:020}/mail", sequence % channels);
+            let publications = vec![Publication {
+                channel: ChannelName::parse(&channel).unwrap(),
+                content: Content {
+                    data: vec![0; bytes].into(),
+                    ..Content::default()
+                },
+                key: keyed.then(|| IdempotencyKey {
+                    scope: String::new(),
+                    key: sequence.to_string(),
+                }),
+            }];
+            let stamp = Stamp {
+                producer: ProducerId([1; 16]),
+                sequence,
+                previous: None,
+                origin: Origin::Node,
+            };
+            let publish = Command::Publish {
+                stamp,
+                publications,
+            };
+            shard.apply(Time::new(1), publish);
+        }
+        while !kept && shard.windows().count() > 0 {
+            shard.apply(Time::new(5_000), Command::Tick);
+        }
+        let written: usize = encode_snapshot(&shard).map(|piece| piece.len()).sum();
+        let ratio = shard.stored_bytes() as f64 / written as f64;
+        assert!((1.0..2.1).contains(&ratio), "{case:?}: {ratio}");
+    }
+}

@@ -413,32 +413,6 @@ fn the_answers_to_streams_are_in_the_estimate_until_they_are_forgotten() {
 }
 
 #[test]
-fn keys_take_little_less_in_a_snapshot_than_is_expected() {
-    let mut place = Place::new();
-    for number in 0..20_000 {
-        let publications = (0..4).map(|part| Publication {
-            channel: ChannelName::parse("/a").unwrap(),
-            content: Content::default(),
-            key: Some(halley_shard::IdempotencyKey {
-                scope: String::new(),
-                key: format!("{number}-{part}"),
-            }),
-        });
-        let (stamp, publications) = (place.stamp(), publications.collect());
-        place.apply(Command::Publish {
-            stamp,
-            publications,
-        });
-    }
-    let (written, expected) = (place.snapshot().len() as u64, place.shard.stored_bytes());
-    assert!(
-        (written..written * 3 / 2).contains(&expected),
-        "{written} bytes, not {expected}"
-    );
-    assert!(place.shard.estimated_bytes() > 3 * written);
-}
-
-#[test]
 fn the_answers_to_many_changes_are_in_the_estimate() {
     let mut place = Place::new();
     place.change(ONE, attach(&["/a"], &[1]));

@@ -244,13 +244,13 @@ impl Group {
         let _ended = self.within(self.raft.trigger().snapshot()).await;
     }
 
-    /// About how many bytes more of its log could be purged behind a new snapshot than behind the newest.
+    /// About how many bytes more of its log could be purged behind a new snapshot than behind the newest, where room is scarce.
     pub(crate) fn bytes_freed_by_a_snapshot(&self) -> u64 {
         let (snapshot, _, applied) = self.places();
         let state = self.ground.wal.state(self.id);
         let first_kept = |snapshot: Option<LogId>| {
             let next = snapshot.map_or(0, |id| id.index + 1);
-            next.saturating_sub(self.kept_entries(&state))
+            next.saturating_sub(self.kept_entries(&state, true))
                 .max(state.first)
         };
         first_kept(applied).saturating_sub(first_kept(snapshot)) * average_bytes(&state)
@@ -276,7 +276,7 @@ impl Group {
     /// The last entry that may go, `newest` being the newest snapshot's. The log reaches back to the older one, so that
     /// a damaged newest one costs nothing; and to its own beginning while there is only one.
     fn may_go(&self, newest: u64, state: &halley_store::GroupState, scarce: bool) -> Option<u64> {
-        let behind = newest.checked_sub(self.kept_entries(state))?;
+        let behind = newest.checked_sub(self.kept_entries(state, scarce))?;
         match self.ground.snapshots.older(self.id) {
             // Raft hears of a later one once the oldest is freed. A purge before that would shorten the time of followers that lag.
             Some(older) if !scarce && older >= newest => None,
@@ -321,7 +321,7 @@ impl Group {
         let (_, purged, _) = self.places();
         let put_off = purged.map_or(0, |purged| purged.index) < *asked;
         if put_off && self.leads() {
-            let kept = self.kept_entries(&self.ground.wal.state(self.id));
+            let kept = self.kept_entries(&self.ground.wal.state(self.id), false);
             let older = self.ground.snapshots.older(self.id);
             if older.is_some_and(|older| older >= *asked + kept) {
                 self.lagging.give_up(*asked);
@@ -361,10 +361,14 @@ impl Group {
         (metrics.snapshot, metrics.purged, metrics.last_applied)
     }
 
-    /// Entries kept behind a snapshot for followers that lag: fewer where they are large.
-    fn kept_entries(&self, state: &halley_store::GroupState) -> u64 {
-        let by_bytes = limits::KEEP_BYTES / average_bytes(state).max(1);
-        by_bytes.clamp(1, self.ground.log_entries.max(1))
+    /// Entries kept behind a snapshot for followers that lag: fewer where they are large, or lie in many files while room is `scarce`.
+    fn kept_entries(&self, state: &halley_store::GroupState, scarce: bool) -> u64 {
+        let mut most = limits::KEEP_BYTES / average_bytes(state).max(1);
+        let files = 2 * limits::PINNED_SEGMENTS_MAX;
+        if scarce && state.segments > files {
+            most = most.min((state.next - state.first) * files / state.segments);
+        }
+        most.clamp(1, self.ground.log_entries.max(1))
     }
 }
 

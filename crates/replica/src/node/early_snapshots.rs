@@ -65,7 +65,7 @@ impl Node {
         }
     }
 
-    /// Whether the shards' next snapshots would fill the disk, or one has found no room. It `was` so at the last look.
+    /// Whether the shards' next snapshots would fill the disk, or one that is due has found no room. It `was` so at the last look.
     pub(super) fn is_short_of_room(&self, was: bool) -> bool {
         let seen = *held(&self.disk_seen);
         let (mut sizes, mut under_way, mut waits) = (Vec::new(), None, false);
@@ -74,13 +74,21 @@ impl Node {
             if room.is_in_use() {
                 *under_way.get_or_insert(0) += own.next;
             }
-            waits |= room.is_awaited();
+            // Once none is due, no other try says that there is room again.
+            let is_due = || {
+                shard
+                    .group
+                    .snapshot_overdue(self.snapshot_due(shard.group.id()))
+                    > 0
+            };
+            waits |= room.is_awaited() && is_due();
             sizes.push(own);
         }
         // As it was before those that are under way began; until they have booked their room, this is too much.
         let free = seen.free.saturating_add(under_way.unwrap_or(0));
         let free = free.saturating_sub(self.ground.bookings.bytes());
-        let needed = seen.full_bytes + needed(&sizes);
+        let for_log = limits::EARLY_SNAPSHOT_SEGMENTS * self.config.keeping.segment_bytes;
+        let needed = seen.full_bytes + for_log.max(seen.full_bytes / 2) + needed(&sizes);
         let is_short = waits || free < needed || (was && under_way.is_some());
         // A full disk has its own notice.
         let notice = (is_short && seen.scarce.is_none()).then(|| {

@@ -167,7 +167,7 @@ impl Node {
     }
 
     /// Bytes of a group's own log after which a snapshot is due: as many as its state has, but not few.
-    fn snapshot_due(&self, id: GroupId) -> u64 {
+    pub(super) fn snapshot_due(&self, id: GroupId) -> u64 {
         self.snapshot_bytes(id, halley_shard::Shard::estimated_bytes)
     }
 

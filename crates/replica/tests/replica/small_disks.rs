@@ -7,9 +7,11 @@ use halley_shard::{ChannelName, Content, IdempotencyKey, Publication, Retention,
 use crate::cluster::Cluster;
 
 const MB: u64 = 1_000_000;
+const SEGMENT_BYTES: u64 = 256 * 1024;
 
-/// Replicas of two shards that keep few events, on disks of that size. A disk is full when a tenth of it is free.
-async fn on_disks_of(bytes: u64, replicas: usize) -> Cluster {
+/// Replicas of two shards that keep few events, unless `change` says otherwise, on disks of that size. A disk is full when a tenth
+/// of it is free.
+async fn on_disks_of(bytes: u64, replicas: usize, change: fn(&mut Cluster)) -> Cluster {
     let mut cluster = Cluster::new(replicas, 151);
     cluster.settings = Settings {
         retention: Retention {
@@ -18,10 +20,11 @@ async fn on_disks_of(bytes: u64, replicas: usize) -> Cluster {
         },
         ..Settings::default()
     };
-    cluster.keeping.segment_bytes = 256 * 1024;
+    cluster.keeping.segment_bytes = SEGMENT_BYTES;
     cluster.keeping.snapshot_bytes = MB;
     cluster.keeping.log_entries = 2;
     cluster.disk.free_min = u64::MAX;
+    change(&mut cluster);
     for place in &cluster.places {
         place.disk.set_capacity(bytes);
     }
@@ -57,12 +60,12 @@ async fn publish_keys(cluster: &Cluster) {
     }
 }
 
-/// Publishes 40 MB to each shard, all of which must be stored; whether the first replica said that it is short of room.
-async fn publish_events(cluster: &Cluster) -> bool {
+/// Publishes 40 MB to each channel, all of which must be stored; whether the first replica said that it is short of room.
+async fn publish_events(cluster: &Cluster, channels: &[String]) -> bool {
     let mut was_short = false;
     for _ in 0..800 {
-        for channel in cluster.channel_of_each_shard() {
-            let published = cluster.publish_to(0, &channel, 50_000).await;
+        for channel in channels {
+            let published = cluster.publish_to(0, channel, 50_000).await;
             published.expect("it is stored");
         }
         let admin = cluster.replica(0).admin();
@@ -77,9 +80,10 @@ async fn publish_events(cluster: &Cluster) -> bool {
 #[tokio::test(start_paused = true)]
 async fn the_logs_leave_the_room_that_the_next_snapshots_need() {
     for replicas in [1, 3] {
-        let mut cluster = on_disks_of(34 * MB, replicas).await;
+        let mut cluster = on_disks_of(34 * MB, replicas, |_| {}).await;
         publish_keys(&cluster).await;
-        assert!(publish_events(&cluster).await, "{replicas} replicas");
+        let was_short = publish_events(&cluster, &cluster.channel_of_each_shard()).await;
+        assert!(was_short, "{replicas} replicas");
         cluster.assert_nobody_ended();
 
         for index in 0..replicas {
@@ -95,9 +99,32 @@ async fn the_logs_leave_the_room_that_the_next_snapshots_need() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_disk_with_room_keeps_the_older_snapshot() {
-    let cluster = on_disks_of(110 * MB, 1).await;
-    publish_keys(&cluster).await;
-    assert!(!publish_events(&cluster).await);
+async fn a_disk_of_the_size_that_the_manual_gives_keeps_the_older_snapshot() {
+    // The shard holds 10 MB, and the log is given eight segments more.
+    let bytes = (8 * SEGMENT_BYTES + 2 * 10 * MB + 3 * 10 * MB) * 5 / 4;
+    let cluster = on_disks_of(bytes, 1, |cluster| {
+        (cluster.shards, cluster.disk.ballast_max) = (1, u64::MAX);
+        cluster.settings.retention.events_max = 200;
+        cluster.settings.retention.bytes_max = 20 * MB;
+    });
+    let cluster = cluster.await;
+    assert!(!publish_events(&cluster, &["/a".into()]).await);
     assert_eq!(cluster.snapshots(0).len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_quiet_shard_does_not_keep_the_files_of_a_busy_one() {
+    let cluster = on_disks_of(30 * MB, 1, |cluster| {
+        cluster.keeping.log_entries = 100;
+        cluster.keeping.snapshot_bytes = 100 * MB;
+    });
+    let cluster = cluster.await;
+    let channels = cluster.channel_of_each_shard();
+    // Too much to be copied, and no more than is kept for followers that lag.
+    for _ in 0..100 {
+        let published = cluster.publish_to(0, &channels[0], 50_000).await;
+        published.expect("it is stored");
+    }
+    assert!(publish_events(&cluster, &channels[1..]).await);
+    cluster.assert_nobody_ended();
 }
