@@ -19,6 +19,12 @@ impl Sizes {
     const fn growth(self) -> u64 {
         self.next.saturating_sub(self.newest)
     }
+
+    /// What the next one must free to be worth writing early.
+    fn cost(self) -> u64 {
+        self.growth()
+            .max(self.next / limits::EARLY_SNAPSHOT_COST_MAX)
+    }
 }
 
 /// Free bytes with which these shards can write their next snapshots, one after the other.
@@ -27,9 +33,9 @@ fn needed(shards: &[Sizes]) -> u64 {
     shards.iter().map(|it| it.growth()).sum::<u64>() + for_a_while.unwrap_or(0)
 }
 
-/// A shard whose log is too long to be copied forward.
+/// A shard's log.
 #[derive(Clone, Copy, Debug)]
-struct LongLog {
+struct Log {
     snapshots: Sizes,
     /// Bytes of the old files that it keeps, and about those that it would keep behind its next snapshot.
     keeps: u64,
@@ -38,7 +44,7 @@ struct LongLog {
 
 /// Whether the snapshots of the first few `logs`, which are sorted by what they keep, free more than a `segment` beyond what they take.
 /// All groups share the files, so one goes only when no log keeps it. `fits` tells of a snapshot's bytes, behind others' growth.
-fn frees_files(logs: &[LongLog], segment: u64, fits: impl Fn(u64, u64) -> bool) -> bool {
+fn frees_files(logs: &[Log], segment: u64, fits: impl Fn(u64, u64) -> bool) -> bool {
     let (mut growth, mut cost, mut left) = (0, 0, 0);
     for (place, log) in logs.iter().enumerate() {
         let sizes = log.snapshots;
@@ -46,7 +52,7 @@ fn frees_files(logs: &[LongLog], segment: u64, fits: impl Fn(u64, u64) -> bool) 
             return false;
         }
         growth += sizes.growth();
-        cost += (sizes.next / limits::EARLY_SNAPSHOT_COST_MAX).max(sizes.growth());
+        cost += sizes.cost();
         left = log.would_keep.max(left);
         let others = logs.get(place + 1).map_or(0, |other| other.keeps);
         if logs[0].keeps > left.max(others) + cost + segment {
@@ -102,25 +108,29 @@ impl Node {
         is_short
     }
 
-    /// The shards with long logs, first that which keeps most files.
-    fn long_logs(&self) -> (Vec<&Arc<Group>>, Vec<LongLog>) {
-        let long = self.shards().iter().filter_map(|shard| {
-            let log = self.ground.wal.state(shard.group.id());
-            (log.bytes > limits::COPY_FORWARD_BYTES_MAX).then(|| {
-                let keeps = log.segments * self.config.keeping.segment_bytes;
-                let freed = shard.group.bytes_freed_by_a_snapshot();
-                let part_left = log.bytes.saturating_sub(freed) as f64 / log.bytes as f64;
-                let log = LongLog {
-                    snapshots: self.snapshot_sizes(shard),
+    /// The logs that snapshots are to shorten, first that which keeps most files. A short one is rather copied forward, unless a snapshot
+    /// `fits` that frees most of it and costs less.
+    fn logs_to_shorten(&self, fits: impl Fn(u64, u64) -> bool) -> (Vec<&Arc<Group>>, Vec<Log>) {
+        let logs = self.shards().iter().filter_map(|shard| {
+            let state = self.ground.wal.state(shard.group.id());
+            let snapshots = self.snapshot_sizes(shard);
+            let freed = shard.group.bytes_freed_by_a_snapshot();
+            let is_better =
+                freed > snapshots.cost().max(state.bytes / 2) && fits(snapshots.next, 0);
+            (state.bytes > limits::COPY_FORWARD_BYTES_MAX || is_better).then(|| {
+                let keeps = state.segments * self.config.keeping.segment_bytes;
+                let part_left = state.bytes.saturating_sub(freed) as f64 / state.bytes as f64;
+                let log = Log {
+                    snapshots,
                     keeps,
                     would_keep: (keeps as f64 * part_left) as u64,
                 };
                 (&shard.group, log)
             })
         });
-        let mut long: Vec<_> = long.collect();
-        long.sort_by_key(|(_, log)| Reverse(log.keeps));
-        long.into_iter().unzip()
+        let mut logs: Vec<_> = logs.collect();
+        logs.sort_by_key(|(_, log)| Reverse(log.keeps));
+        logs.into_iter().unzip()
     }
 
     /// Begins one snapshot before it is due, if that leads to more room; whether it did.
@@ -137,9 +147,9 @@ impl Node {
         let for_leaders_entries = if seen.fill == Fill::Brim { 0 } else { segment };
         let fits = |bytes: u64, others: u64| {
             let needed = others + bytes + bytes.min(segment) + for_leaders_entries;
-            needed <= seen.free && self.log_may_take(0, needed)
+            self.log_may_take(0, needed)
         };
-        let (groups, logs) = self.long_logs();
+        let (groups, logs) = self.logs_to_shorten(fits);
         if !frees_files(&logs, segment, fits) {
             return false;
         }
@@ -155,15 +165,15 @@ mod tests {
 
     const SEGMENT: u64 = 16;
 
-    const fn log(newest: u64, next: u64, keeps: u64, would_keep: u64) -> LongLog {
-        LongLog {
+    const fn log(newest: u64, next: u64, keeps: u64, would_keep: u64) -> Log {
+        Log {
             snapshots: Sizes { newest, next },
             keeps,
             would_keep,
         }
     }
 
-    fn frees(logs: &[LongLog], free: u64) -> bool {
+    fn frees(logs: &[Log], free: u64) -> bool {
         frees_files(logs, SEGMENT, |bytes, others| bytes + others <= free)
     }
 

@@ -105,6 +105,9 @@ impl Node {
             Err(error) => {
                 // The log frees what it takes, so the last limit would stop a node that has room.
                 renew(u64::MAX);
+                if !was_full {
+                    held(&self.disk_seen).free = u64::MAX;
+                }
                 return self.notice("disk", format!("the disk cannot be looked at: {error}"));
             }
         };
@@ -254,13 +257,13 @@ impl Node {
         }
     }
 
-    /// Whether so many `bytes` may be written to the log once `others` have taken so many. On a full disk they must leave a part of a
+    /// Whether so many `bytes` may be written to the log once `others` have taken so many. They must leave a part of a
     /// segment for purges and votes.
     pub(super) fn log_may_take(&self, bytes: u64, others: u64) -> bool {
         let mut seen = *held(&self.disk_seen);
         seen.free = seen.free.saturating_sub(others);
         let segment = self.config.keeping.segment_bytes.max(1);
-        let room = seen.room_for_log(self.ground.wal.room(), segment);
+        let room = seen.room_for_entries(self.ground.wal.room(), segment);
         bytes + segment / limits::RESERVED_PART_OF_SEGMENT <= room
     }
 
@@ -303,14 +306,17 @@ impl Node {
             asked.last = Some(group.id());
             let is_unreadable = asked.copying.is_unreadable(group.id());
             let asked = asked.upto.entry(group.id()).or_default();
-            if is_short && !is_unreadable {
+            if lacks_bytes && !is_short && group.bytes_freed_by_a_snapshot() <= state.bytes / 2 {
+                // A purge frees the rest, and a second snapshot would take the room of another shard's first.
+                continue;
+            } else if is_short && !is_unreadable {
                 if self.log_may_take(state.copy_bytes(), self.ground.bookings.bytes()) {
                     to_copy.push(group.id());
                 }
             } else if self.own_snapshot_fits(&group).is_some() && !group.let_files_go(asked).await {
                 self.move_on(&group, asked).await;
             }
-            if full {
+            if full || lacks_bytes {
                 // What it takes is seen before the next one takes more.
                 break;
             }

@@ -128,3 +128,29 @@ async fn a_quiet_shard_does_not_keep_the_files_of_a_busy_one() {
     assert!(publish_events(&cluster, &channels[1..]).await);
     cluster.assert_nobody_ended();
 }
+
+#[tokio::test(start_paused = true)]
+async fn four_shards_never_stand_still_on_a_disk_that_holds_them_twice_and_a_half() {
+    // Their logs are short enough to be copied. On the larger disks they first keep so many files that each is written twice.
+    for bytes in [25 * MB, 34 * MB, 40 * MB] {
+        let cluster = on_disks_of(bytes, 1, |cluster| {
+            (cluster.shards, cluster.disk.ballast_max) = (4, u64::MAX);
+            cluster.keeping.snapshot_bytes = 8 * MB;
+            cluster.settings.retention.events_max = 50;
+            cluster.settings.retention.bytes_max = 20 * MB;
+        });
+        let cluster = cluster.await;
+        for channel in cluster.channel_of_each_shard().iter().cycle().take(1_000) {
+            // The disk may be full for a moment.
+            let publishing = async {
+                while cluster.publish_to(0, channel, 50_000).await.is_err() {
+                    tokio::time::sleep(Duration::from_millis(250)).await;
+                }
+            };
+            let published = tokio::time::timeout(Duration::from_secs(30), publishing).await;
+            assert!(published.is_ok(), "{bytes} bytes");
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        cluster.assert_nobody_ended();
+    }
+}
