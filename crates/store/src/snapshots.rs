@@ -26,7 +26,7 @@ use halley_env::{Disk, is_full, is_out_of_descriptors};
 
 use self::{beside::Beside, layout::Unread};
 pub use self::{file::SnapshotFile, writer::SnapshotWriter};
-use crate::{GroupId, catalogue::Noting, record::directory};
+use crate::{GroupId, catalogue::Noting, record::directory, removed};
 
 /// How many of a group are kept: one, and one to fall back to.
 const KEPT: usize = 2;
@@ -283,10 +283,17 @@ impl Snapshots {
         Ok(())
     }
 
-    /// Removes the [older](Self::older) one of `group` if it stands below `least`; never the newest. A loss of power may bring it back.
+    /// Removes the [older](Self::older) one of `group` if it stands below `least`; never the newest. Freeing a large one takes long.
     pub fn remove_older(&self, group: GroupId, least: u64) {
-        let _changing = self.changing();
-        self.prune(group, least);
+        let changing = self.changing();
+        let old = self.prune(group, least);
+        // One that may come back must come back whole.
+        let is_durable = !old.is_empty() && self.sync_names().is_ok();
+        drop(changing);
+        if is_durable {
+            let files = old.into_iter().filter_map(SnapshotFile::into_file);
+            files.for_each(removed::close);
+        }
     }
 
     /// Removes all but the newest ones, and those behind the newest that cannot be read or stand below `least`, and gives them, still

@@ -102,6 +102,22 @@ fn an_old_one_is_freed_in_steps_and_no_loss_of_power_brings_it_back_cut() {
 }
 
 #[test]
+fn one_that_is_removed_on_request_is_freed_in_steps_and_stays_away() {
+    for seed in 0..20 {
+        let disk = MemoryDisk::new();
+        let snapshots = open(&disk).expect("opens");
+        for index in 1..=2 {
+            put(&snapshots, index, 30_000).expect("writes");
+        }
+        snapshots.remove_older(GROUP, 2);
+        assert_eq!(disk.freed(), 1);
+        disk.power_cut(&Seeded::new(seed));
+        let again = open(&disk).expect("opens");
+        assert_eq!((again.damaged(), again.older(GROUP)), (vec![], None));
+    }
+}
+
+#[test]
 fn what_is_not_finished_is_removed_and_what_is_too_large_refused() {
     let disk = MemoryDisk::new();
     let snapshots = open(&disk).expect("opens");
