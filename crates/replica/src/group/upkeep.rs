@@ -227,7 +227,7 @@ impl Group {
             let forgotten = scarce && upto <= *asked && !self.leads();
             let upto = if forgotten { snapshot.index } else { upto };
             // It may be put off for long: snapshots go on.
-            self.purge(upto, asked).await;
+            self.purge(upto, scarce, asked).await;
         }
         let due = due_bytes.is_some_and(|due| self.snapshot_overdue(due) > 0);
         let newer = applied.map(|id| id.index) > snapshot.map(|id| id.index);
@@ -274,15 +274,19 @@ impl Group {
     }
 
     /// The last entry that may go, `newest` being the newest snapshot's. The log reaches back to the older one, so that
-    /// a damaged newest one costs nothing; and to its own beginning while there is only one.
+    /// a damaged newest one costs nothing; and to its own beginning while there is only one. Where room is `scarce`, it
+    /// begins behind a large older one, which can then be removed.
     fn may_go(&self, newest: u64, state: &halley_store::GroupState, scarce: bool) -> Option<u64> {
-        let behind = newest.checked_sub(self.kept_entries(state, scarce))?;
+        let behind = newest.checked_sub(self.kept_entries(state, scarce));
+        let file = self.ground.snapshots.newest(self.id);
+        let are_large = file.is_some_and(|file| file.length > limits::KEEP_BYTES);
         match self.ground.snapshots.older(self.id) {
             // Raft hears of a later one once the oldest is freed. A purge before that would shorten the time of followers that lag.
             Some(older) if !scarce && older >= newest => None,
-            Some(older) if !scarce => Some(behind.min(older)),
+            Some(older) if !scarce => behind.min(Some(older)),
+            Some(older) if are_large && older < newest => behind.max(Some(older + 1)),
             None if !scarce && state.purged.is_none() => None,
-            _ => Some(behind),
+            _ => behind,
         }
     }
 
@@ -294,7 +298,7 @@ impl Group {
         if let Some(older) = self.ground.snapshots.older(self.id)
             && index(purged).is_none_or(|purged| purged < older)
         {
-            self.purge(older, asked).await;
+            self.purge(older, false, asked).await;
             // Another snapshot helps only where this was put off while this node led: Raft comes back to it then.
             if self.leads() || self.is_purged(older).await {
                 return true;
@@ -310,18 +314,21 @@ impl Group {
     /// Lets go of everything that the newest snapshot holds.
     pub(crate) async fn purge_all(&self, asked: &mut u64) {
         if let (Some(snapshot), ..) = self.places() {
-            self.purge(snapshot.index, asked).await;
+            self.purge(snapshot.index, false, asked).await;
         }
     }
 
     /// Has the log purged through `upto`; `asked` is through where that was asked for last. A leader's Raft puts it off
     /// until every follower that it sends entries to is there, so nothing more is asked for until then: a follower that
     /// lags would never get that far. Who is not there one snapshot later is sent that.
-    async fn purge(&self, upto: u64, asked: &mut u64) {
+    async fn purge(&self, upto: u64, scarce: bool, asked: &mut u64) {
         let (_, purged, _) = self.places();
         let put_off = purged.map_or(0, |purged| purged.index) < *asked;
         if put_off && self.leads() {
-            let kept = self.kept_entries(&self.ground.wal.state(self.id), false);
+            let kept = match scarce {
+                true => 1,
+                false => self.kept_entries(&self.ground.wal.state(self.id), false),
+            };
             let older = self.ground.snapshots.older(self.id);
             if older.is_some_and(|older| older >= *asked + kept) {
                 self.lagging.give_up(*asked);

@@ -78,7 +78,7 @@ impl Node {
         for shard in self.shards() {
             let (own, room) = (self.snapshot_sizes(shard), &shard.group.snapshot_room);
             if room.is_in_use() {
-                *under_way.get_or_insert(0) += own.next;
+                *under_way.get_or_insert(0) += room.written();
             }
             // Once none is due, no other try says that there is room again.
             let is_due = || {
@@ -90,19 +90,21 @@ impl Node {
             waits |= room.is_awaited() && is_due();
             sizes.push(own);
         }
-        // As it was before those that are under way began; until they have booked their room, this is too much.
-        let free = seen.free.saturating_add(under_way.unwrap_or(0));
-        let free = free.saturating_sub(self.ground.bookings.bytes());
+        let free = match under_way {
+            // As it was before they began. What they book is a generous estimate.
+            Some(written) => seen.free.saturating_add(written),
+            None => seen.free.saturating_sub(self.ground.bookings.bytes()),
+        };
         let for_log = limits::EARLY_SNAPSHOT_SEGMENTS * self.config.keeping.segment_bytes;
         let needed = seen.full_bytes + for_log.max(seen.full_bytes / 2) + needed(&sizes);
         let is_short = waits || free < needed || (was && under_way.is_some());
         // A full disk has its own notice.
         let notice = (is_short && seen.scarce.is_none()).then(|| {
-            let free = seen.free;
-            format!(
-                "the disk is short of room: {free} bytes are free, and about {needed} are needed for \
-                 the next snapshots; they come early, and older ones are not kept"
-            )
+            let figures = match free < needed {
+                true => format!("{free} bytes are free, and about {needed} are needed; "),
+                false => String::new(),
+            };
+            format!("the disk is short of room: {figures}snapshots come early, and older ones are not kept")
         });
         self.notice_of_change("room", notice.unwrap_or_default());
         is_short

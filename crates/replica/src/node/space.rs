@@ -9,6 +9,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
+use halley_env::Task;
 use halley_log::LogError;
 use halley_shard::Command;
 use halley_store::GroupId;
@@ -33,6 +34,8 @@ pub(super) struct Asked {
     /// Whose old files were looked after last.
     last: Option<GroupId>,
     copying: Copying,
+    /// Frees older snapshots, which takes long where they are large.
+    removing: Option<Task>,
     /// Whether the disk was short of room for the next snapshots.
     was_short: bool,
 }
@@ -220,8 +223,8 @@ impl Node {
         // Only behind a snapshot that is whole can the log be cut.
         let late = self.groups().iter().any(is_late);
         self.ground.snapshots.hurry(scarce || late);
-        if scarce {
-            self.remove_useless_snapshots().await;
+        if scarce && asked.removing.as_ref().is_none_or(Task::is_finished) {
+            asked.removing = self.remove_useless_snapshots();
         }
         // A purge is itself written to the log.
         if self.ground.brim.load(Ordering::Acquire) && !self.log_may_take(0, 0) {
@@ -238,23 +241,34 @@ impl Node {
             let due = self.own_snapshot_fits(&meta.group);
             meta.group.keep_log(due, scarce, asked).await;
         }
+        // Under a quota nobody knows how many bytes there are for copies.
+        let lacks_bytes = (short && !full) || held(&self.disk_seen).lacks_bytes();
         // On a full disk, too: leaders go on sending entries, and one old entry keeps every file behind it.
-        let lacks_bytes = short || held(&self.disk_seen).lacks_bytes();
         if !asked.copying.is_under_way() && !(lacks_bytes && self.snapshot_early().await) {
             self.let_old_files_go(full, lacks_bytes, asked).await;
         }
     }
 
-    /// Removes older snapshots to which their logs no longer reach back: no start can use them.
-    async fn remove_useless_snapshots(&self) {
+    /// Begins to remove the older snapshots to which their logs no longer reach back: no start can use them.
+    fn remove_useless_snapshots(&self) -> Option<Task> {
+        let (spawn, snapshots) = (Arc::clone(&self.env.spawn), self.ground.snapshots.clone());
+        let mut useless = Vec::new();
         for id in self.groups().iter().map(|group| group.id()) {
-            let snapshots = self.ground.snapshots.clone();
             let purged = self.ground.wal.state(id).first.saturating_sub(1);
             if snapshots.older(id).is_some_and(|older| older < purged) {
-                let removing = move || snapshots.remove_older(id, purged);
-                away(self.env.spawn.as_ref(), removing).await;
+                useless.push((id, purged));
             }
         }
+        if useless.is_empty() {
+            return None;
+        }
+        let remove = move || {
+            for (id, purged) in useless {
+                snapshots.remove_older(id, purged);
+            }
+        };
+        let removing = async move { away(spawn.as_ref(), remove).await };
+        Some(self.env.spawn.spawn("snapshot-removal", Box::pin(removing)))
     }
 
     /// Whether so many `bytes` may be written to the log once `others` have taken so many. They must leave a part of a

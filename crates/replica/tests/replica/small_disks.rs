@@ -113,6 +113,36 @@ async fn a_disk_of_the_size_that_the_manual_gives_keeps_the_older_snapshot() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_entries_that_are_kept_for_followers_do_not_keep_a_large_older_snapshot() {
+    let cluster = on_disks_of(1_000 * MB, 1, |cluster| {
+        cluster.shards = 1;
+        cluster.keeping.segment_bytes = 8 * MB;
+        cluster.keeping.log_entries = 10_000;
+        cluster.settings.retention.events_max = 350;
+        cluster.settings.retention.bytes_max = 20 * MB;
+    });
+    let cluster = cluster.await;
+    assert!(!publish_events(&cluster, &["/a".into()]).await);
+    // Now more entries are kept behind the newest snapshot than lie between the two.
+    for _ in 0..1_000 {
+        cluster.publish_to(0, "/b", 1).await.expect("it is stored");
+    }
+    assert_eq!(cluster.snapshots(0).len(), 2);
+
+    // Not full yet, and too little for the next snapshot and the log.
+    cluster.places[0].disk.fill(12 * MB);
+    let freeing = async {
+        while cluster.snapshots(0).len() > 1 {
+            tokio::time::sleep(Duration::from_millis(250)).await;
+        }
+    };
+    let freed = tokio::time::timeout(Duration::from_secs(30), freeing).await;
+    freed.expect("the older snapshot is removed");
+    let published = cluster.publish_to(0, "/a", 1).await;
+    published.expect("there is room");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_quiet_shard_does_not_keep_the_files_of_a_busy_one() {
     let cluster = on_disks_of(30 * MB, 1, |cluster| {
         cluster.keeping.log_entries = 100;

@@ -6,7 +6,7 @@ use std::{
     io,
     sync::{
         Arc, Weak,
-        atomic::{AtomicBool, AtomicU32, Ordering},
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     },
 };
 
@@ -32,6 +32,8 @@ pub(crate) struct SnapshotRoom {
     /// Tries without room since the last snapshot that was written.
     failures: AtomicU32,
     is_in_use: AtomicBool,
+    /// Bytes of the snapshot that is under way.
+    written: AtomicU64,
     bookings: Bookings,
 }
 
@@ -41,6 +43,7 @@ impl SnapshotRoom {
             for_log,
             failures: AtomicU32::new(0),
             is_in_use: AtomicBool::new(false),
+            written: AtomicU64::new(0),
             bookings: bookings.clone(),
         })
     }
@@ -53,6 +56,11 @@ impl SnapshotRoom {
     /// Whether a snapshot is being measured or written, or the oldest one is being freed behind it.
     pub(crate) fn is_in_use(&self) -> bool {
         self.is_in_use.load(Ordering::Relaxed)
+    }
+
+    /// Bytes that the snapshot has taken so far, while it [is in use](Self::is_in_use).
+    pub(crate) fn written(&self) -> u64 {
+        self.written.load(Ordering::Relaxed)
     }
 
     /// Books room in what is `free`. The bytes of a snapshot that may not fit are counted first, without writing them.
@@ -115,7 +123,9 @@ impl Builder {
             frozen.write(&mut |piece| match wanted.strong_count() {
                 0 => Err(io::Error::other("the group has ended")),
                 _ => {
-                    booking.note_written(piece.len() as u64);
+                    let bytes = piece.len() as u64;
+                    booking.note_written(bytes);
+                    room.written.fetch_add(bytes, Ordering::Relaxed);
                     writer.write(piece)
                 }
             })?;
@@ -136,6 +146,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
         self.room.is_in_use.store(true, Ordering::Relaxed);
         let written = self.write(frozen).await;
         self.room.is_in_use.store(false, Ordering::Relaxed);
+        self.room.written.store(0, Ordering::Relaxed);
         match written {
             Ok(file) => {
                 self.room.failures.store(0, Ordering::Relaxed);
