@@ -243,10 +243,11 @@ impl Node {
         }
         // Under a quota nobody knows how many bytes there are for copies.
         let lacks_bytes = (short && !full) || held(&self.disk_seen).lacks_bytes();
-        // On a full disk, too: leaders go on sending entries, and one old entry keeps every file behind it.
-        if !asked.copying.is_under_way() && !(lacks_bytes && self.snapshot_early().await) {
-            self.let_old_files_go(full, lacks_bytes, asked).await;
+        if asked.copying.is_under_way() || (lacks_bytes && self.snapshot_early().await) {
+            return;
         }
+        // On a full disk, too: leaders go on sending entries, and one old entry keeps every file behind it.
+        self.let_old_files_go(full, lacks_bytes, asked).await;
     }
 
     /// Begins to remove the older snapshots to which their logs no longer reach back: no start can use them.
