@@ -37,7 +37,7 @@ pub(super) struct Asked {
     /// Frees older snapshots, which takes long where they are large.
     removing: Option<Task>,
     /// Whether the disk was short of room for the next snapshots.
-    was_short: bool,
+    was_short_of_room: bool,
 }
 
 impl Asked {
@@ -213,9 +213,9 @@ impl Node {
             group.forget_applied(asked.applied.entry(group.id()).or_default());
         }
         let full = self.full.load(Ordering::Acquire);
-        let short = self.is_short_of_room(asked.was_short);
-        asked.was_short = short;
-        let scarce = full || short;
+        let short_of_room = self.is_short_of_room(asked.was_short_of_room);
+        asked.was_short_of_room = short_of_room;
+        let scarce = full || short_of_room;
         let is_late = |group: &Arc<Group>| {
             let due = self.snapshot_due(group.id());
             group.snapshot_overdue(due) > limits::SNAPSHOT_LATE_BYTES
@@ -242,7 +242,7 @@ impl Node {
             meta.group.keep_log(due, scarce, asked).await;
         }
         // Under a quota nobody knows how many bytes there are for copies.
-        let lacks_bytes = (short && !full) || held(&self.disk_seen).lacks_bytes();
+        let lacks_bytes = (short_of_room && !full) || held(&self.disk_seen).lacks_bytes();
         if asked.copying.is_under_way() || (lacks_bytes && self.snapshot_early().await) {
             return;
         }
