@@ -287,13 +287,17 @@ impl Snapshots {
     pub fn remove_older(&self, group: GroupId, least: u64) {
         let changing = self.changing();
         let old = self.prune(group, least);
-        // One that may come back must come back whole.
-        let is_durable = !old.is_empty() && self.sync_names().is_ok();
-        drop(changing);
-        if is_durable {
-            let files = old.into_iter().filter_map(SnapshotFile::into_file);
-            files.for_each(removed::close);
+        if old.is_empty() {
+            return;
         }
+        if let Err(error) = self.sync_names() {
+            // It is not cut in steps: one that comes back must come back whole.
+            tracing::warn!(%error, group = group.0, "a loss of power may bring a removed snapshot back");
+            return;
+        }
+        drop(changing);
+        let files = old.into_iter().filter_map(SnapshotFile::into_file);
+        files.for_each(removed::close);
     }
 
     /// Removes all but the newest ones, and those behind the newest that cannot be read or stand below `least`, and gives them, still
