@@ -180,6 +180,10 @@ pub(crate) const TABLE: &[(&str, &[Metric])] = &[
             "Bytes that may still be written"
         "halley_disk_free_inodes" Gauge ""
             "Files that may still be created, where the file system counts them"
+        "halley_replica_disk_short_of_room" Gauge ""
+            "1 while the disk is short of room for the next snapshots, or full"
+        "halley_replica_disk_shortages_total" Counter ""
+            "Times that the disk became short of room or full, if only for a moment"
         "halley_replica_disk_full" Gauge ""
             "1 while the disk is too full to take publishes"
         "halley_replica_disk_hangs" Gauge ""
@@ -251,6 +255,7 @@ Alerts, for every node:
 | `halley_raft_has_leader == 0` for a minute | nothing is stored in that group; `halley cluster status` says who is missing |
 | `halley_members_heard < halley_members` for five minutes | one more loss may take the majority |
 | `halley_replica_disk_full == 1`, or little of `halley_disk_free_bytes` and `halley_disk_free_inodes` | the node takes no publishes, or soon will not |
+| `halley_replica_disk_short_of_room == 1`, or `halley_replica_disk_shortages_total` rises | the disk is [too small](disks.md#full): the node gives up the older snapshots that would stand in for damaged ones |
 | `halley_replica_disk_hangs == 1` | the node stores nothing, and [may end](disks.md#hung) |
 | `halley_replica_too_slow == 1` for a minute | the node [does not keep up](disks.md#slow): its subscribers get events late |
 | median of `halley_wal_fsync_duration_seconds` above 0.1 s | the disk is slow, and every publish with it |

@@ -38,6 +38,8 @@ pub(super) struct Asked {
     removing: Option<Task>,
     /// Whether the disk was short of room for the next snapshots.
     was_short_of_room: bool,
+    /// Whether it was that, or full.
+    was_scarce: bool,
 }
 
 impl Asked {
@@ -216,6 +218,12 @@ impl Node {
         let short_of_room = self.is_short_of_room(asked.was_short_of_room);
         asked.was_short_of_room = short_of_room;
         let scarce = full || short_of_room;
+        metrics::gauge!("halley_replica_disk_short_of_room").set(u8::from(scarce));
+        // What is given up often ends a shortage before the gauge is read.
+        if scarce && !asked.was_scarce {
+            metrics::counter!("halley_replica_disk_shortages_total").increment(1);
+        }
+        asked.was_scarce = scarce;
         let is_late = |group: &Arc<Group>| {
             let due = self.snapshot_due(group.id());
             group.snapshot_overdue(due) > limits::SNAPSHOT_LATE_BYTES
