@@ -48,6 +48,8 @@ struct State {
     quota: u64,
     /// It tells that it has none.
     rules_out_quota: bool,
+    /// It does not tell how much room it has.
+    hides_space: bool,
     /// Files held by a lock, by number.
     locked: BTreeSet<u64>,
     /// Counts power cuts: what was opened in an earlier one is dead.
@@ -72,6 +74,7 @@ impl State {
             capacity,
             quota: u64::MAX,
             rules_out_quota: false,
+            hides_space: false,
             locked: BTreeSet::new(),
             generation: 0,
             operations: 0,
@@ -237,6 +240,11 @@ impl MemoryDisk {
     /// From now on whatever needs a descriptor finds none, or one again: files, locks, and directories that are synced.
     pub fn run_out_of_descriptors(&self, out: bool) {
         self.state().out_of_descriptors = out;
+    }
+
+    /// From now on [`Disk::space`] fails while all else works, or answers again.
+    pub fn hide_space(&self, hides: bool) {
+        self.state().hides_space = hides;
     }
 
     /// Operations so far that changed or synced something.
@@ -415,6 +423,9 @@ impl Disk for MemoryDisk {
         let mut state = self.state();
         state.looks += 1;
         state.alive()?;
+        if state.hides_space {
+            return Err(ErrorKind::Unsupported.into());
+        }
         if !state.written.has_dir(&tidy(directory)) {
             return Err(ErrorKind::NotFound.into());
         }

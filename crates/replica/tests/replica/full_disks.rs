@@ -198,6 +198,27 @@ async fn a_short_log_is_copied_once_and_only_where_it_fits() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_short_log_is_not_copied_into_what_a_quota_may_leave() {
+    let mut cluster = keeping(100, 1, 2);
+    (cluster.keeping.snapshot_bytes, cluster.disk.free_min) = (6_000_000, 4_000_000);
+    cluster.start(0).await;
+    cluster.served(0).await;
+    for (channel, events) in cluster.channel_of_each_shard().iter().zip([100, 310]) {
+        for _ in 0..events {
+            let published = cluster.publish_to(0, channel, EVENT_BYTES).await;
+            published.expect("it is stored");
+        }
+    }
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    let (_, newest) = segments(&cluster, 0);
+    // Not at the brim, and less than the first shard's log of 2 MB.
+    cluster.places[0].disk.set_quota(Some(1_100_000));
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    cluster.assert_nobody_ended();
+    assert_eq!(segments(&cluster, 0).1, newest);
+}
+
 /// A file system that copies on write would refuse the purge, and that would end the node.
 #[tokio::test(start_paused = true)]
 async fn nothing_is_purged_under_a_quota_that_is_used_up() {

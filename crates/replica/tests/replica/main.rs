@@ -19,6 +19,7 @@ mod packets;
 mod reads;
 mod replacing;
 mod retention;
+mod shortages;
 mod silent;
 mod slow_replicas;
 mod small_disks;

@@ -11,7 +11,7 @@ const SEGMENT_BYTES: u64 = 256 * 1024;
 
 /// Replicas of two shards that keep few events, unless `change` says otherwise, on disks of that size. A disk is full when a tenth
 /// of it is free.
-async fn on_disks_of(bytes: u64, replicas: usize, change: fn(&mut Cluster)) -> Cluster {
+pub(crate) async fn on_disks_of(bytes: u64, replicas: usize, change: fn(&mut Cluster)) -> Cluster {
     let mut cluster = Cluster::new(replicas, 151);
     cluster.settings = Settings {
         retention: Retention {
@@ -36,7 +36,7 @@ async fn on_disks_of(bytes: u64, replicas: usize, change: fn(&mut Cluster)) -> C
 }
 
 /// Gives each shard keys that take 5 MB in a snapshot and count as 15 MB, which is how long its log may grow.
-async fn publish_keys(cluster: &Cluster) {
+pub(crate) async fn publish_keys(cluster: &Cluster) {
     let publisher = cluster.publisher(0);
     for batch in 0..180 {
         for channel in cluster.channel_of_each_shard() {

@@ -1,0 +1,157 @@
+//! When a replica takes its disk for short of room, and how it tells operators.
+
+use std::time::Duration;
+
+use halley_env::{Disk as _, MemoryDisk};
+use metrics_exporter_prometheus::PrometheusBuilder;
+
+use crate::{
+    cluster::Cluster,
+    small_disks::{on_disks_of, publish_keys},
+};
+
+const MB: u64 = 1_000_000;
+const SHORT: &str = "the disk is short of room";
+
+/// A lone replica of one shard with 5 MB of events. Its disk is full below 10 MB.
+async fn with_five_megabytes() -> Cluster {
+    let cluster = on_disks_of(1_000 * MB, 1, |cluster| {
+        (cluster.shards, cluster.disk.free_min) = (1, 10 * MB);
+        cluster.settings.retention.events_max = 100;
+        cluster.settings.retention.bytes_max = 20 * MB;
+    });
+    let cluster = cluster.await;
+    write_for_others(&cluster.places[0].disk);
+    publish(&cluster, 0, 100).await;
+    cluster
+}
+
+/// Takes so much of a disk that a tenth of it is over 10 MB, however little is free.
+fn write_for_others(disk: &MemoryDisk) {
+    let others = disk.open("/others".as_ref()).expect("it can be made");
+    let written = others.write_at(&vec![0; 100_000_000], 0);
+    written.expect("there is room");
+}
+
+/// Publishes so many events of 50 KB at a replica; all must be stored.
+async fn publish(cluster: &Cluster, at: usize, events: usize) {
+    for _ in 0..events {
+        let published = cluster.publish_to(at, "/a", 50_000).await;
+        published.expect("it is stored");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// What a replica's status says of its disk after its next looks at it.
+async fn notices(cluster: &Cluster, index: usize) -> Vec<String> {
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    let admin = cluster.replica(index).admin();
+    let status = admin.status(Duration::from_secs(5)).await;
+    let mut notices = status.expect("it has a cluster").notices;
+    notices.retain(|notice| notice.contains("the disk"));
+    notices
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shortage_is_shown_while_it_lasts_and_counted_once() {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let _recording = metrics::set_default_local_recorder(&recorder);
+    let shown = || {
+        let page = recorder.handle().render();
+        ["short_of_room", "full", "shortages_total"].map(|name| {
+            let name = format!("halley_replica_disk_{name} ");
+            let value = page.lines().find_map(|line| line.strip_prefix(&name));
+            value.map_or(0, |value| value.parse().expect("a number"))
+        })
+    };
+    let cluster = with_five_megabytes().await;
+    let disk = &cluster.places[0].disk;
+    assert_eq!((notices(&cluster, 0).await, shown()), (vec![], [0, 0, 0]));
+
+    disk.fill(11 * MB);
+    let said = notices(&cluster, 0).await.concat();
+    assert!(said.contains(SHORT), "{said}");
+    assert_eq!(shown(), [1, 0, 1]);
+    let figures = said.split(' ').filter_map(|word| word.parse().ok());
+    let [free, needed] = figures.collect::<Vec<u64>>()[..] else {
+        panic!("two figures: {said}");
+    };
+    // The threshold, half of it, and the snapshot.
+    assert!((20 * MB..21 * MB).contains(&needed), "{said}");
+    assert!((10 * MB..needed).contains(&free), "{said}");
+
+    disk.fill(MB);
+    let said = notices(&cluster, 0).await.concat();
+    assert!(said.contains("is full") && !said.contains(SHORT), "{said}");
+    assert_eq!(shown(), [1, 1, 1]);
+
+    disk.set_capacity(1_000 * MB);
+    assert_eq!((notices(&cluster, 0).await, shown()), (vec![], [0, 0, 1]));
+    disk.fill(11 * MB);
+    assert_eq!(notices(&cluster, 0).await.len(), 1);
+    assert_eq!(shown(), [1, 0, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_disk_that_cannot_be_looked_at_is_not_short_of_the_room_that_was_seen_last() {
+    let cluster = with_five_megabytes().await;
+    let disk = &cluster.places[0].disk;
+    disk.fill(11 * MB);
+    assert!(notices(&cluster, 0).await.concat().contains(SHORT));
+    disk.hide_space(true);
+    disk.set_capacity(1_000 * MB);
+    publish(&cluster, 0, 400).await;
+    let said = notices(&cluster, 0).await.concat();
+    assert!(said.contains("cannot be looked at"), "{said}");
+    assert!(!said.contains(SHORT), "{said}");
+    assert_eq!(cluster.snapshots(0).len(), 2);
+
+    disk.hide_space(false);
+    assert_eq!(notices(&cluster, 0).await, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_that_found_no_room_is_no_shortage_once_it_is_not_due() {
+    let cluster = on_disks_of(1_000 * MB, 1, |cluster| {
+        (cluster.shards, cluster.disk.free_min) = (1, 100_000);
+        cluster.keeping.snapshot_bytes = 6 * MB;
+        cluster.settings.retention.events_max = 100;
+        cluster.settings.retention.bytes_max = 20 * MB;
+    });
+    let cluster = cluster.await;
+    publish(&cluster, 0, 110).await;
+    cluster.places[0].disk.fill(3 * MB);
+    publish(&cluster, 0, 20).await;
+    // Until it pauses for 16 s between its tries.
+    tokio::time::sleep(Duration::from_secs(14)).await;
+    assert!(notices(&cluster, 0).await.concat().contains(SHORT));
+
+    // Keys count for more than they add to the log, which may now grow longer.
+    cluster.places[0].disk.set_capacity(1_000 * MB);
+    publish_keys(&cluster).await;
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    assert!(cluster.snapshots(0).is_empty());
+    assert_eq!(notices(&cluster, 0).await, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_is_short_of_room_gives_up_a_follower_that_lags_before_it_is_full() {
+    let cluster = on_disks_of(1_000 * MB, 3, |cluster| {
+        (cluster.shards, cluster.disk.free_min) = (1, 10 * MB);
+        cluster.keeping.log_entries = 300;
+    });
+    let cluster = cluster.await;
+    let leader = cluster.leader().await;
+    publish(&cluster, leader, 400).await;
+    let disk = &cluster.places[leader].disk;
+    write_for_others(disk);
+    disk.fill(14 * MB);
+    let slow = cluster.address((leader + 1) % 3);
+    cluster.net.slow_down(&slow, Duration::from_millis(2_500));
+
+    let term = cluster.term().await;
+    publish(&cluster, leader, 400).await;
+    assert!(cluster.net.snapshots(&slow) > 0);
+    assert_eq!(cluster.term().await, term, "it has handed over");
+    cluster.assert_nobody_ended();
+}
