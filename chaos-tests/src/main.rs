@@ -24,6 +24,9 @@ struct Arguments {
     /// Of a composed run only the part with so many replicas, 3 or 5.
     #[arg(long)]
     replicas: Option<usize>,
+    /// The size of each replica's disk, MiB, instead of the run's own.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    disk_mib: Option<u32>,
     /// Fail when this machine cannot do one of the faults.
     #[arg(long)]
     strict: bool,
@@ -74,6 +77,7 @@ fn strike(arguments: Arguments) -> anyhow::Result<()> {
         minutes: arguments.minutes,
         seed: arguments.seed,
         size: arguments.replicas,
+        disk_bytes: arguments.disk_mib.map(|mib| u64::from(mib) << 20),
         strict: arguments.strict,
     };
     runtime()?.block_on(run(&stage, &wanted))

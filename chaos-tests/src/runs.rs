@@ -69,6 +69,8 @@ pub struct Wanted {
     pub seed: u64,
     /// Only clusters of so many replicas, where a run has several sizes.
     pub size: Option<usize>,
+    /// Of each replica, instead of the run's own.
+    pub disk_bytes: Option<u64>,
     /// A fault that this machine cannot do is an error.
     pub strict: bool,
 }
@@ -161,7 +163,7 @@ fn courses(wanted: &Wanted, can: &[Kind]) -> Vec<Course> {
                     format!("--retention-client-key-bytes-max={KEY_BYTES_MAX}"),
                     format!("--retention-shard-key-bytes-max={KEY_BYTES_MAX}"),
                 ],
-                disk_bytes: PRESSURE_DISK_BYTES,
+                disk_bytes: wanted.disk_bytes.unwrap_or(PRESSURE_DISK_BYTES),
                 ..Course::new("pressure", wanted, Drive::Storm(kinds.into()))
             }]
         }

@@ -107,7 +107,7 @@ impl Course {
             stay_ms: None,
             retained: (KEPT, TRIMMED),
             arguments: Vec::new(),
-            disk_bytes: story::DISK,
+            disk_bytes: wanted.disk_bytes.unwrap_or(story::DISK),
             drive,
             lying: false,
         }
@@ -167,6 +167,7 @@ impl Course {
             problems.push(format!("{error:#}"));
             story::salvage(&field).await;
         }
+        tell_shortages(&field).await;
         let (history, wrong) = story::end(&field).await;
         problems.extend(wrong);
         let (seed, minutes) = self.given;
@@ -244,6 +245,17 @@ impl Course {
             _ => 0,
         };
         KEYS_KEPT.saturating_sub(Duration::from_secs(steps))
+    }
+}
+
+/// Says which replicas were short of room, since a good run leaves no logs that would show it.
+async fn tell_shortages(field: &Field) {
+    for node in field.world.replicas() {
+        let times = node.metric("halley_replica_disk_shortages_total").await;
+        if let Some(times) = times.filter(|times| *times > 0.0) {
+            let name = node.name();
+            println!("  shortages of room at {name} since its last start: {times}");
+        }
     }
 }
 

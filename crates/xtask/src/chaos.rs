@@ -28,6 +28,9 @@ pub(crate) struct Arguments {
     /// Of a composed run only the part with so many replicas, 3 or 5.
     #[arg(long)]
     replicas: Option<u8>,
+    /// The size of each replica's disk, MiB, instead of the run's own.
+    #[arg(long)]
+    disk_mib: Option<u32>,
     /// Optimised nodes and clients, with the checks of debug builds (cargo's profile `proof`).
     #[arg(long)]
     proof: bool,
@@ -48,6 +51,7 @@ impl Arguments {
             minutes: 3.0,
             seed: 1,
             replicas: None,
+            disk_mib: None,
             proof: false,
             record: false,
             strict: true,
@@ -96,6 +100,9 @@ pub(crate) fn strike(arguments: &Arguments) -> anyhow::Result<Vec<String>> {
     chaos.args(["--seed", &arguments.seed.to_string()]);
     if let Some(replicas) = arguments.replicas {
         chaos.args(["--replicas", &replicas.to_string()]);
+    }
+    if let Some(mib) = arguments.disk_mib {
+        chaos.args(["--disk-mib", &mib.to_string()]);
     }
     if arguments.strict {
         chaos.arg("--strict");
