@@ -85,6 +85,7 @@ impl Group {
         booking: Booking,
     ) -> BoxStream<'static, Bytes> {
         let taking = async move {
+            let _arriving = self.snapshot_room.note_arriving();
             match self.take_snapshot(head, up, booking).await {
                 Ok(vote) => Some(message::encode(&VoteForm::from(vote))),
                 Err(error) => {

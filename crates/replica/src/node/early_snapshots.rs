@@ -71,10 +71,11 @@ impl Node {
         }
     }
 
-    /// Whether the shards' next snapshots would fill the disk, or one that is due has found no room. It `was` so at the last look.
+    /// Whether the shards' next snapshots would fill the disk, or one that is due or a leader's has found no room. It `was` so at the last look.
     pub(super) fn is_short_of_room(&self, was: bool) -> bool {
         let seen = *held(&self.disk_seen);
-        let (mut sizes, mut under_way, mut waits) = (Vec::new(), None, false);
+        let (mut sizes, mut under_way) = (Vec::new(), None);
+        let mut waits = !self.snapshots_without_room().is_empty();
         for shard in self.shards() {
             let (own, room) = (self.snapshot_sizes(shard), &shard.group.snapshot_room);
             if room.is_in_use() {
@@ -88,7 +89,10 @@ impl Node {
                     > 0
             };
             waits |= room.is_awaited() && is_due();
-            sizes.push(own);
+            // One from the leader is its next, and has booked its room.
+            if !room.is_arriving() {
+                sizes.push(own);
+            }
         }
         let free = match under_way {
             // As it was before they began. What they book is a generous estimate.

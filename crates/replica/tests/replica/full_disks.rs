@@ -199,7 +199,7 @@ async fn a_short_log_is_copied_once_and_only_where_it_fits() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_short_log_is_not_copied_into_what_a_quota_may_leave() {
+async fn a_short_log_is_not_copied_early_under_a_quota() {
     let mut cluster = keeping(100, 1, 2);
     (cluster.keeping.snapshot_bytes, cluster.disk.free_min) = (6_000_000, 4_000_000);
     cluster.start(0).await;
@@ -217,6 +217,9 @@ async fn a_short_log_is_not_copied_into_what_a_quota_may_leave() {
     tokio::time::sleep(Duration::from_secs(60)).await;
     cluster.assert_nobody_ended();
     assert_eq!(segments(&cluster, 0).1, newest);
+    let checks = cluster.replica(0).checks();
+    let is_seen = checks.iter().any(|it| it.detail.contains("a quota"));
+    assert!(is_seen, "{checks:?}");
 }
 
 /// A file system that copies on write would refuse the purge, and that would end the node.

@@ -12,6 +12,8 @@ use crate::{
 
 const MB: u64 = 1_000_000;
 const SHORT: &str = "the disk is short of room";
+/// The replica that was down.
+const LATE: usize = 2;
 
 /// A lone replica of one shard with 5 MB of events. Its disk is full below 10 MB.
 async fn with_five_megabytes() -> Cluster {
@@ -126,8 +128,10 @@ async fn a_snapshot_that_found_no_room_is_no_shortage_once_it_is_not_due() {
     tokio::time::sleep(Duration::from_secs(14)).await;
     assert!(notices(&cluster, 0).await.concat().contains(SHORT));
 
-    // Keys count for more than they add to the log, which may now grow longer.
     cluster.places[0].disk.set_capacity(1_000 * MB);
+    let said = notices(&cluster, 0).await.concat();
+    assert!(said.contains(&format!("{SHORT}: snapshots")), "{said}");
+    // Keys count for more than they add to the log, which may now grow longer.
     publish_keys(&cluster).await;
     tokio::time::sleep(Duration::from_secs(30)).await;
     assert!(cluster.snapshots(0).is_empty());
@@ -146,6 +150,7 @@ async fn a_leader_that_is_short_of_room_gives_up_a_follower_that_lags_before_it_
     let disk = &cluster.places[leader].disk;
     write_for_others(disk);
     disk.fill(14 * MB);
+    assert!(notices(&cluster, leader).await.concat().contains(SHORT));
     let slow = cluster.address((leader + 1) % 3);
     cluster.net.slow_down(&slow, Duration::from_millis(2_500));
 
@@ -154,4 +159,51 @@ async fn a_leader_that_is_short_of_room_gives_up_a_follower_that_lags_before_it_
     assert!(cluster.net.snapshots(&slow) > 0);
     assert_eq!(cluster.term().await, term, "it has handed over");
     cluster.assert_nobody_ended();
+}
+
+/// Three replicas of a shard that keeps 5 MB. The last one stored so many events, missed 400, and starts with so many bytes `free`.
+async fn with_a_late_replica(stored: usize, free: u64) -> Cluster {
+    let cluster = on_disks_of(1_000 * MB, 3, |cluster| {
+        (cluster.shards, cluster.disk.free_min) = (1, MB);
+        cluster.settings.retention.events_max = 100;
+        cluster.settings.retention.bytes_max = 20 * MB;
+    });
+    let mut cluster = cluster.await;
+    publish(&cluster, 0, stored).await;
+    cluster.stop(LATE).await;
+    publish(&cluster, 0, 400).await;
+    write_for_others(&cluster.places[LATE].disk);
+    cluster.places[LATE].disk.fill(free);
+    let late = cluster.address(LATE);
+    cluster.net.slow_down(&late, Duration::from_secs(1));
+    cluster.start(LATE).await;
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leaders_snapshot_that_does_not_fit_is_a_shortage() {
+    let cluster = with_a_late_replica(0, 4 * MB).await;
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    let said = notices(&cluster, LATE).await.concat();
+    assert!(said.contains(SHORT), "{said}");
+
+    cluster.places[LATE].disk.set_capacity(1_000 * MB);
+    cluster.served(LATE).await;
+    assert_eq!(notices(&cluster, LATE).await, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leaders_snapshot_needs_no_room_for_another_beside_it() {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let _recording = metrics::set_default_local_recorder(&recorder);
+    // Enough for one snapshot, the threshold and the log, and not for two.
+    let cluster = with_a_late_replica(400, 10 * MB).await;
+    let before = cluster.snapshots(LATE);
+    cluster.served(LATE).await;
+    assert_eq!(notices(&cluster, LATE).await, [""; 0]);
+    assert_eq!(cluster.net.snapshots(&cluster.address(LATE)), 1);
+    assert_ne!(cluster.snapshots(LATE), before);
+    let page = recorder.handle().render();
+    assert!(page.contains("halley_replica_disk_short_of_room 0"));
+    assert!(!page.contains("halley_replica_disk_shortages_total"));
 }

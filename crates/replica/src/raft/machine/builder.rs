@@ -34,7 +34,18 @@ pub(crate) struct SnapshotRoom {
     is_in_use: AtomicBool,
     /// Bytes of the snapshot that is under way.
     written: AtomicU64,
+    /// Snapshots of leaders that are being taken.
+    arriving: AtomicU32,
     bookings: Bookings,
+}
+
+/// A leader's snapshot is being taken for as long as this lives.
+struct Arriving<'a>(&'a AtomicU32);
+
+impl Drop for Arriving<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 impl SnapshotRoom {
@@ -44,8 +55,20 @@ impl SnapshotRoom {
             failures: AtomicU32::new(0),
             is_in_use: AtomicBool::new(false),
             written: AtomicU64::new(0),
+            arriving: AtomicU32::new(0),
             bookings: bookings.clone(),
         })
+    }
+
+    /// A leader's snapshot [is arriving](Self::is_arriving) until what is returned is dropped.
+    pub(crate) fn note_arriving(&self) -> impl Drop {
+        self.arriving.fetch_add(1, Ordering::Relaxed);
+        Arriving(&self.arriving)
+    }
+
+    /// Whether a leader's snapshot is being written or installed.
+    pub(crate) fn is_arriving(&self) -> bool {
+        self.arriving.load(Ordering::Relaxed) > 0
     }
 
     /// Whether the last try found none.
