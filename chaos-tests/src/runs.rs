@@ -163,7 +163,7 @@ fn courses(wanted: &Wanted, can: &[Kind]) -> Vec<Course> {
                     format!("--retention-client-key-bytes-max={KEY_BYTES_MAX}"),
                     format!("--retention-shard-key-bytes-max={KEY_BYTES_MAX}"),
                 ],
-                disk_bytes: wanted.disk_bytes.unwrap_or(PRESSURE_DISK_BYTES),
+                disk_bytes: PRESSURE_DISK_BYTES,
                 ..Course::new("pressure", wanted, Drive::Storm(kinds.into()))
             }]
         }

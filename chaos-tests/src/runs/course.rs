@@ -68,6 +68,8 @@ pub(super) struct Course {
     pub(super) arguments: Vec<String>,
     /// Of each replica.
     pub(super) disk_bytes: u64,
+    /// What was asked for instead.
+    pub(super) given_disk_bytes: Option<u64>,
     pub(super) drive: Drive,
     /// Syncs of its replicas do nothing: what is acknowledged is not on their disks.
     pub(super) lying: bool,
@@ -107,7 +109,8 @@ impl Course {
             stay_ms: None,
             retained: (KEPT, TRIMMED),
             arguments: Vec::new(),
-            disk_bytes: wanted.disk_bytes.unwrap_or(story::DISK),
+            disk_bytes: story::DISK,
+            given_disk_bytes: wanted.disk_bytes,
             drive,
             lying: false,
         }
@@ -134,7 +137,8 @@ impl Course {
         let left = || format!("what is left of it: {}", directory.display());
         let told = [retention(self.retained), self.arguments.clone()].concat();
         let load = |nodes| self.load(nodes);
-        let field = story::begin(&stage, &self.plan, load, &told, self.disk_bytes).await;
+        let disk_bytes = self.given_disk_bytes.unwrap_or(self.disk_bytes);
+        let field = story::begin(&stage, &self.plan, load, &told, disk_bytes).await;
         let played = self.play(field.with_context(left)?, owed).await;
         let verdict = report::verdict(&played.history);
         report::ledger(&played.run, &verdict, played.problems.len());
@@ -171,6 +175,8 @@ impl Course {
         let (history, wrong) = story::end(&field).await;
         problems.extend(wrong);
         let (seed, minutes) = self.given;
+        let flag = |bytes: u64| format!("; `--disk-mib {}`", bytes >> 20);
+        let disks = self.given_disk_bytes.map(flag).unwrap_or_default();
         let run = Run {
             name: self.name,
             seed,
@@ -178,7 +184,7 @@ impl Course {
             minutes,
             took,
             struck: dealt.struck.clone(),
-            more: dealt.told(),
+            more: format!("{}{disks}", dealt.told()),
         };
         Played {
             run,
