@@ -85,7 +85,6 @@ impl Group {
         booking: Booking,
     ) -> BoxStream<'static, Bytes> {
         let taking = async move {
-            let _arriving = self.snapshot_room.note_arriving();
             match self.take_snapshot(head, up, booking).await {
                 Ok(vote) => Some(message::encode(&VoteForm::from(vote))),
                 Err(error) => {
@@ -124,7 +123,8 @@ impl Group {
         let mut writer = away(spawn.as_ref(), creating)
             .await
             .map_err(|error| error.to_string())?;
-        let mut received = 0;
+        let told = head.snapshot_bytes.unwrap_or(0);
+        let mut arriving = self.snapshot_room.note_arriving(told);
         loop {
             let piece = up.next().await.ok_or("the stream ended early")?;
             let piece = piece.map_err(|error| error.to_string())?;
@@ -132,7 +132,7 @@ impl Group {
             if self.stays_at_the_brim().await {
                 return Err("the disk is full".into());
             }
-            received += piece.len() as u64;
+            let received = arriving.note_received(piece.len() as u64);
             // A longer snapshot takes room that others have booked. Neither it nor a shorter one can be read, which ends who installs it.
             if let Some(told) = head.snapshot_bytes
                 && (received > told || (piece.is_empty() && received < told))

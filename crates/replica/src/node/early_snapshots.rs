@@ -30,7 +30,9 @@ impl Sizes {
 /// Free bytes with which these shards can write their next snapshots, one after the other.
 fn needed(shards: &[Sizes]) -> u64 {
     let for_a_while = shards.iter().map(|it| it.next - it.growth()).max();
-    shards.iter().map(|it| it.growth()).sum::<u64>() + for_a_while.unwrap_or(0)
+    // A leader may tell any size.
+    let growths = shards.iter().map(|it| it.growth());
+    growths.fold(for_a_while.unwrap_or(0), u64::saturating_add)
 }
 
 /// A shard's log.
@@ -71,16 +73,17 @@ impl Node {
         }
     }
 
-    /// Whether the shards' next snapshots would fill the disk, or one that is due or a leader's has found no room. It `was` so at the last look.
+    /// Whether the shards' next snapshots, their own or their leaders', would fill the disk, or one that is due has found no room.
+    /// It `was` so at the last look.
     pub(super) fn is_short_of_room(&self, was: bool) -> bool {
         let seen = *held(&self.disk_seen);
-        let (mut sizes, mut under_way) = (Vec::new(), None);
-        let mut waits = !self.snapshots_without_room().is_empty();
+        let (mut sizes, mut free) = (Vec::new(), seen.free);
+        let (mut waits, mut under_way) = (false, false);
         for shard in self.shards() {
             let (own, room) = (self.snapshot_sizes(shard), &shard.group.snapshot_room);
-            if room.is_in_use() {
-                *under_way.get_or_insert(0) += room.written();
-            }
+            // As it was before they began, since they are counted whole. What they book may be a generous estimate.
+            free = free.saturating_add(room.written() + room.received());
+            under_way |= room.is_in_use();
             // Once none is due, no other try says that there is room again.
             let is_due = || {
                 shard
@@ -89,19 +92,13 @@ impl Node {
                     > 0
             };
             waits |= room.is_awaited() && is_due();
-            // One from the leader is its next, and has booked its room.
-            if !room.is_arriving() {
-                sizes.push(own);
-            }
+            let next = own.next.max(self.bytes_of_leaders_snapshot(&shard.group));
+            sizes.push(Sizes { next, ..own });
         }
-        let free = match under_way {
-            // As it was before they began. What they book is a generous estimate.
-            Some(written) => seen.free.saturating_add(written),
-            None => seen.free.saturating_sub(self.ground.bookings.bytes()),
-        };
         let for_log = limits::EARLY_SNAPSHOT_SEGMENTS * self.config.keeping.segment_bytes;
-        let needed = seen.full_bytes + for_log.max(seen.full_bytes / 2) + needed(&sizes);
-        let is_short = waits || free < needed || (was && under_way.is_some());
+        let margin = seen.full_bytes + for_log.max(seen.full_bytes / 2);
+        let needed = margin.saturating_add(needed(&sizes));
+        let is_short = waits || free < needed || (was && under_way);
         // A full disk has its own notice.
         let notice = (is_short && seen.scarce.is_none()).then(|| {
             let figures = match free < needed {
@@ -194,6 +191,7 @@ mod tests {
         assert_eq!(sizes(&[(0, 100), (0, 70)]), 170);
         assert_eq!(sizes(&[(100, 110), (70, 90)]), 130);
         assert_eq!(sizes(&[(500, 10)]), 10);
+        assert_eq!(sizes(&[(5, u64::MAX), (0, 70)]), u64::MAX);
     }
 
     #[test]

@@ -21,8 +21,22 @@ use crate::{
 /// A refusal is shown for so long. By then a leader that still has a snapshot to send has tried again.
 const SHOWN_FOR: Duration = limits::SEND_AGAIN_MAX.saturating_mul(5);
 
-/// By the name of the group: when its snapshot was refused last, and why.
-pub(super) type Refusals = BTreeMap<String, (Duration, String)>;
+/// The last refusal of a group's snapshot.
+#[derive(Debug)]
+pub(super) struct Refusal {
+    at: Duration,
+    bytes: u64,
+    why: String,
+}
+
+impl Refusal {
+    fn is_recent(&self, now: Duration) -> bool {
+        self.at + SHOWN_FOR > now
+    }
+}
+
+/// By the name of the group.
+pub(super) type Refusals = BTreeMap<String, Refusal>;
 
 impl Node {
     /// As [`Group::snapshot_lane`], if there is room.
@@ -39,7 +53,7 @@ impl Node {
                     group.snapshot_lane(head, up, booking)
                 }
                 Err(error) => {
-                    self.note_no_room(group.name(), &error);
+                    self.note_no_room(group.name(), head.snapshot_bytes.unwrap_or(0), &error);
                     stream::empty().boxed()
                 }
             }
@@ -64,11 +78,16 @@ impl Node {
         away(self.env.spawn.as_ref(), booking).await
     }
 
-    fn note_no_room(&self, name: &str, error: &io::Error) {
+    fn note_no_room(&self, name: &str, bytes: u64, error: &io::Error) {
         let why = format!("the leader's snapshot of {name} waits for room: {error}");
-        let now = self.env.clock.monotonic();
-        let before = held(&self.refused_snapshots).insert(name.to_owned(), (now, why.clone()));
-        if before.is_none_or(|(at, _)| at + SHOWN_FOR <= now) {
+        let at = self.env.clock.monotonic();
+        let refusal = Refusal {
+            at,
+            bytes,
+            why: why.clone(),
+        };
+        let before = held(&self.refused_snapshots).insert(name.to_owned(), refusal);
+        if before.is_none_or(|before| !before.is_recent(at)) {
             tracing::warn!("{why}");
         }
     }
@@ -76,7 +95,15 @@ impl Node {
     /// Which snapshots are being refused, and why.
     pub(super) fn snapshots_without_room(&self) -> Vec<String> {
         let (now, refusals) = (self.env.clock.monotonic(), held(&self.refused_snapshots));
-        let recent = refusals.values().filter(|(at, _)| *at + SHOWN_FOR > now);
-        recent.map(|(_, why)| why.clone()).collect()
+        let recent = refusals.values().filter(|it| it.is_recent(now));
+        recent.map(|it| it.why.clone()).collect()
+    }
+
+    /// Bytes of the snapshot that this group's leader is sending, or would if there were room; else 0.
+    pub(super) fn bytes_of_leaders_snapshot(&self, group: &Group) -> u64 {
+        let (now, refusals) = (self.env.clock.monotonic(), held(&self.refused_snapshots));
+        let refused = refusals.get(group.name()).filter(|it| it.is_recent(now));
+        let refused = refused.map_or(0, |it| it.bytes);
+        refused.max(group.snapshot_room.told())
     }
 }

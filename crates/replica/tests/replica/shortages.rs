@@ -35,11 +35,14 @@ fn write_for_others(disk: &MemoryDisk) {
     written.expect("there is room");
 }
 
-/// Publishes so many events of 50 KB at a replica; all must be stored.
+/// Publishes so many events of 50 KB to each shard at a replica; all must be stored.
 async fn publish(cluster: &Cluster, at: usize, events: usize) {
+    let channels = cluster.channel_of_each_shard();
     for _ in 0..events {
-        let published = cluster.publish_to(at, "/a", 50_000).await;
-        published.expect("it is stored");
+        for channel in &channels {
+            let published = cluster.publish_to(at, channel, 50_000).await;
+            published.expect("it is stored");
+        }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
@@ -161,10 +164,11 @@ async fn a_leader_that_is_short_of_room_gives_up_a_follower_that_lags_before_it_
     cluster.assert_nobody_ended();
 }
 
-/// Three replicas of a shard that keeps 5 MB. The last one stored so many events, missed 400, and starts with so many bytes `free`.
-async fn with_a_late_replica(stored: usize, free: u64) -> Cluster {
+/// Three replicas of so many `shards` that keep 5 MB each. The last one stored so many events of each, missed 400, and starts with so
+/// many bytes `free`.
+async fn with_a_late_replica(shards: u16, stored: usize, free: u64) -> Cluster {
     let cluster = on_disks_of(1_000 * MB, 3, |cluster| {
-        (cluster.shards, cluster.disk.free_min) = (1, MB);
+        (cluster.shards, cluster.disk.free_min) = (shards, MB);
         cluster.settings.retention.events_max = 100;
         cluster.settings.retention.bytes_max = 20 * MB;
     });
@@ -182,7 +186,7 @@ async fn with_a_late_replica(stored: usize, free: u64) -> Cluster {
 
 #[tokio::test(start_paused = true)]
 async fn a_leaders_snapshot_that_does_not_fit_is_a_shortage() {
-    let cluster = with_a_late_replica(0, 4 * MB).await;
+    let cluster = with_a_late_replica(1, 0, 4 * MB).await;
     tokio::time::sleep(Duration::from_secs(10)).await;
     let said = notices(&cluster, LATE).await.concat();
     assert!(said.contains(SHORT), "{said}");
@@ -197,12 +201,32 @@ async fn a_leaders_snapshot_needs_no_room_for_another_beside_it() {
     let recorder = PrometheusBuilder::new().build_recorder();
     let _recording = metrics::set_default_local_recorder(&recorder);
     // Enough for one snapshot, the threshold and the log, and not for two.
-    let cluster = with_a_late_replica(400, 10 * MB).await;
+    let cluster = with_a_late_replica(1, 400, 10 * MB).await;
     let before = cluster.snapshots(LATE);
     cluster.served(LATE).await;
     assert_eq!(notices(&cluster, LATE).await, [""; 0]);
     assert_eq!(cluster.net.snapshots(&cluster.address(LATE)), 1);
     assert_ne!(cluster.snapshots(LATE), before);
+    let page = recorder.handle().render();
+    assert!(page.contains("halley_replica_disk_short_of_room 0"));
+    assert!(!page.contains("halley_replica_disk_shortages_total"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leaders_snapshot_that_only_waits_for_another_is_no_shortage() {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let _recording = metrics::set_default_local_recorder(&recorder);
+    // Enough for one snapshot after the other, and not for both at once.
+    let cluster = with_a_late_replica(2, 400, 9 * MB).await;
+    let refused = async {
+        while !format!("{:?}", cluster.replica(LATE).checks()).contains("waits for room") {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    let refused = tokio::time::timeout(Duration::from_secs(60), refused).await;
+    refused.expect("one of them is refused");
+    cluster.served(LATE).await;
+    assert_eq!(notices(&cluster, LATE).await, [""; 0]);
     let page = recorder.handle().render();
     assert!(page.contains("halley_replica_disk_short_of_room 0"));
     assert!(!page.contains("halley_replica_disk_shortages_total"));

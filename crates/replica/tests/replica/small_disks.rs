@@ -11,7 +11,11 @@ const SEGMENT_BYTES: u64 = 256 * 1024;
 
 /// Replicas of two shards that keep few events, unless `change` says otherwise, on disks of that size. A disk is full when a tenth
 /// of it is free.
-pub(crate) async fn on_disks_of(bytes: u64, replicas: usize, change: fn(&mut Cluster)) -> Cluster {
+pub(crate) async fn on_disks_of(
+    bytes: u64,
+    replicas: usize,
+    change: impl FnOnce(&mut Cluster),
+) -> Cluster {
     let mut cluster = Cluster::new(replicas, 151);
     cluster.settings = Settings {
         retention: Retention {

@@ -34,17 +34,33 @@ pub(crate) struct SnapshotRoom {
     is_in_use: AtomicBool,
     /// Bytes of the snapshot that is under way.
     written: AtomicU64,
-    /// Snapshots of leaders that are being taken.
-    arriving: AtomicU32,
+    /// Bytes of the leaders' snapshots that are being taken, as they were told, and those of them that have come.
+    told: AtomicU64,
+    received: AtomicU64,
     bookings: Bookings,
 }
 
 /// A leader's snapshot is being taken for as long as this lives.
-struct Arriving<'a>(&'a AtomicU32);
+pub(crate) struct Arriving<'a> {
+    room: &'a SnapshotRoom,
+    told: u64,
+    received: u64,
+}
+
+impl Arriving<'_> {
+    /// So many more `bytes` have come; how many have by now.
+    pub(crate) fn note_received(&mut self, bytes: u64) -> u64 {
+        self.room.received.fetch_add(bytes, Ordering::Relaxed);
+        self.received += bytes;
+        self.received
+    }
+}
 
 impl Drop for Arriving<'_> {
     fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+        let room = self.room;
+        room.told.fetch_sub(self.told, Ordering::Relaxed);
+        room.received.fetch_sub(self.received, Ordering::Relaxed);
     }
 }
 
@@ -55,20 +71,30 @@ impl SnapshotRoom {
             failures: AtomicU32::new(0),
             is_in_use: AtomicBool::new(false),
             written: AtomicU64::new(0),
-            arriving: AtomicU32::new(0),
+            told: AtomicU64::new(0),
+            received: AtomicU64::new(0),
             bookings: bookings.clone(),
         })
     }
 
-    /// A leader's snapshot [is arriving](Self::is_arriving) until what is returned is dropped.
-    pub(crate) fn note_arriving(&self) -> impl Drop {
-        self.arriving.fetch_add(1, Ordering::Relaxed);
-        Arriving(&self.arriving)
+    /// A leader begins to send a snapshot of the bytes that it has `told`.
+    pub(crate) fn note_arriving(&self, told: u64) -> Arriving<'_> {
+        self.told.fetch_add(told, Ordering::Relaxed);
+        Arriving {
+            room: self,
+            told,
+            received: 0,
+        }
     }
 
-    /// Whether a leader's snapshot is being written or installed.
-    pub(crate) fn is_arriving(&self) -> bool {
-        self.arriving.load(Ordering::Relaxed) > 0
+    /// Bytes of the leaders' snapshots that are being written or installed. An earlier release does not tell them.
+    pub(crate) fn told(&self) -> u64 {
+        self.told.load(Ordering::Relaxed)
+    }
+
+    /// Bytes of those snapshots that have come.
+    pub(crate) fn received(&self) -> u64 {
+        self.received.load(Ordering::Relaxed)
     }
 
     /// Whether the last try found none.
