@@ -115,6 +115,8 @@ impl Group {
         let (Some(vote), Some(form)) = (head.vote, head.snapshot) else {
             return Err("a snapshot without a vote or a head".into());
         };
+        let told = head.snapshot_bytes.unwrap_or(0);
+        let mut arriving = self.snapshot_room.note_arriving(told);
         let spawn = Arc::clone(&self.ground.env.spawn);
         let meta: SnapshotMeta = form.clone().into();
         let index = meta.last_log_id.map_or(0, |last| last.index);
@@ -123,8 +125,6 @@ impl Group {
         let mut writer = away(spawn.as_ref(), creating)
             .await
             .map_err(|error| error.to_string())?;
-        let told = head.snapshot_bytes.unwrap_or(0);
-        let mut arriving = self.snapshot_room.note_arriving(told);
         loop {
             let piece = up.next().await.ok_or("the stream ended early")?;
             let piece = piece.map_err(|error| error.to_string())?;

@@ -104,6 +104,6 @@ impl Node {
         let (now, refusals) = (self.env.clock.monotonic(), held(&self.refused_snapshots));
         let refused = refusals.get(group.name()).filter(|it| it.is_recent(now));
         let refused = refused.map_or(0, |it| it.bytes);
-        refused.max(group.snapshot_room.told())
+        refused.max(group.snapshot_room.arriving())
     }
 }

@@ -231,3 +231,15 @@ async fn a_leaders_snapshot_that_only_waits_for_another_is_no_shortage() {
     assert!(page.contains("halley_replica_disk_short_of_room 0"));
     assert!(!page.contains("halley_replica_disk_shortages_total"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn leaders_snapshots_that_arrive_together_are_counted_together() {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let _recording = metrics::set_default_local_recorder(&recorder);
+    // The start frees 0.8 MB more. Both fit at once, and leave less than the threshold and half as much again.
+    let cluster = with_a_late_replica(2, 400, 10_300_000).await;
+    cluster.served(LATE).await;
+    assert_eq!(notices(&cluster, LATE).await, [""; 0]);
+    let page = recorder.handle().render();
+    assert!(page.contains("halley_replica_disk_shortages_total 1"));
+}

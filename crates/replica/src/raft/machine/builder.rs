@@ -87,9 +87,9 @@ impl SnapshotRoom {
         }
     }
 
-    /// Bytes of the leaders' snapshots that are being written or installed. An earlier release does not tell them.
-    pub(crate) fn told(&self) -> u64 {
-        self.told.load(Ordering::Relaxed)
+    /// Bytes of the leaders' snapshots that are being written or installed. Of an earlier release's, which does not tell them, those that have come.
+    pub(crate) fn arriving(&self) -> u64 {
+        self.told.load(Ordering::Relaxed).max(self.received())
     }
 
     /// Bytes of those snapshots that have come.
@@ -245,6 +245,19 @@ mod tests {
                 room.book(&state, || needed - 1)
                     .is_err_and(|it| is_full(&it))
             );
+        }
+    }
+
+    #[test]
+    fn a_leaders_snapshot_counts_as_told_or_else_as_far_as_it_has_come() {
+        let room = SnapshotRoom::new(&Bookings::default(), 100);
+        for (told, counted) in [(1_000, 1_000), (0, 300)] {
+            let mut arriving = room.note_arriving(told);
+            arriving.note_received(100);
+            assert_eq!(arriving.note_received(200), 300);
+            assert_eq!((room.arriving(), room.received()), (counted, 300));
+            drop(arriving);
+            assert_eq!((room.arriving(), room.received()), (0, 0));
         }
     }
 
