@@ -164,6 +164,23 @@ async fn a_full_disk_keeps_an_older_snapshot_only_while_the_log_reaches_it() {
     }
 }
 
+/// A lone replica whose first shard has a short log in old files. Its disk is full below `free_min`.
+async fn with_a_quiet_shard(free_min: u64) -> Cluster {
+    // A snapshot would be as large as the short log.
+    let mut cluster = keeping(100, 1, 2);
+    (cluster.keeping.snapshot_bytes, cluster.disk.free_min) = (6_000_000, free_min);
+    cluster.start(0).await;
+    cluster.served(0).await;
+    // The first shard falls quiet without a snapshot, and keeps the files that the other no longer needs.
+    for (channel, events) in cluster.channel_of_each_shard().iter().zip([100, 310]) {
+        for _ in 0..events {
+            let published = cluster.publish_to(0, channel, EVENT_BYTES).await;
+            published.expect("it is stored");
+        }
+    }
+    cluster
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_short_log_is_copied_once_and_only_where_it_fits() {
     // Bytes that are free, and that must be; the second disk is at the brim.
@@ -172,18 +189,7 @@ async fn a_short_log_is_copied_once_and_only_where_it_fits() {
         (600_000, 4_000_000, false),
         (600_000, 700_000, false),
     ] {
-        // A snapshot would be as large as the short log.
-        let mut cluster = keeping(100, 1, 2);
-        (cluster.keeping.snapshot_bytes, cluster.disk.free_min) = (6_000_000, free_min);
-        cluster.start(0).await;
-        cluster.served(0).await;
-        // The first shard falls quiet without a snapshot, and keeps the files that the other no longer needs.
-        for (channel, events) in cluster.channel_of_each_shard().iter().zip([100, 310]) {
-            for _ in 0..events {
-                let published = cluster.publish_to(0, channel, EVENT_BYTES).await;
-                published.expect("it is stored");
-            }
-        }
+        let cluster = with_a_quiet_shard(free_min).await;
         let files = async || {
             tokio::time::sleep(Duration::from_secs(30)).await;
             segments(&cluster, 0)
@@ -200,16 +206,7 @@ async fn a_short_log_is_copied_once_and_only_where_it_fits() {
 
 #[tokio::test(start_paused = true)]
 async fn a_short_log_is_not_copied_early_under_a_quota() {
-    let mut cluster = keeping(100, 1, 2);
-    (cluster.keeping.snapshot_bytes, cluster.disk.free_min) = (6_000_000, 4_000_000);
-    cluster.start(0).await;
-    cluster.served(0).await;
-    for (channel, events) in cluster.channel_of_each_shard().iter().zip([100, 310]) {
-        for _ in 0..events {
-            let published = cluster.publish_to(0, channel, EVENT_BYTES).await;
-            published.expect("it is stored");
-        }
-    }
+    let cluster = with_a_quiet_shard(4_000_000).await;
     tokio::time::sleep(Duration::from_secs(30)).await;
     let (_, newest) = segments(&cluster, 0);
     // Not at the brim, and less than the first shard's log of 2 MB.

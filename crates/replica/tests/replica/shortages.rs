@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use halley_env::{Disk as _, MemoryDisk};
-use metrics_exporter_prometheus::PrometheusBuilder;
+use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
 
 use crate::{
     cluster::Cluster,
@@ -57,18 +57,20 @@ async fn notices(cluster: &Cluster, index: usize) -> Vec<String> {
     notices
 }
 
+/// The value of `halley_replica_disk_` and this `name`, if it was ever set.
+fn disk_metric(recorder: &PrometheusRecorder, name: &str) -> Option<u64> {
+    let page = recorder.handle().render();
+    let name = format!("halley_replica_disk_{name} ");
+    let value = page.lines().find_map(|line| line.strip_prefix(&name));
+    value.map(|value| value.parse().expect("a number"))
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_shortage_is_shown_while_it_lasts_and_counted_once() {
     let recorder = PrometheusBuilder::new().build_recorder();
     let _recording = metrics::set_default_local_recorder(&recorder);
-    let shown = || {
-        let page = recorder.handle().render();
-        ["short_of_room", "full", "shortages_total"].map(|name| {
-            let name = format!("halley_replica_disk_{name} ");
-            let value = page.lines().find_map(|line| line.strip_prefix(&name));
-            value.map_or(0, |value| value.parse().expect("a number"))
-        })
-    };
+    let names = ["short_of_room", "full", "shortages_total"];
+    let shown = || names.map(|name| disk_metric(&recorder, name).unwrap_or(0));
     let cluster = with_five_megabytes().await;
     let disk = &cluster.places[0].disk;
     assert_eq!((notices(&cluster, 0).await, shown()), (vec![], [0, 0, 0]));
@@ -207,9 +209,8 @@ async fn a_leaders_snapshot_needs_no_room_for_another_beside_it() {
     assert_eq!(notices(&cluster, LATE).await, [""; 0]);
     assert_eq!(cluster.net.snapshots(&cluster.address(LATE)), 1);
     assert_ne!(cluster.snapshots(LATE), before);
-    let page = recorder.handle().render();
-    assert!(page.contains("halley_replica_disk_short_of_room 0"));
-    assert!(!page.contains("halley_replica_disk_shortages_total"));
+    assert_eq!(disk_metric(&recorder, "short_of_room"), Some(0));
+    assert_eq!(disk_metric(&recorder, "shortages_total"), None);
 }
 
 #[tokio::test(start_paused = true)]
@@ -227,9 +228,8 @@ async fn a_leaders_snapshot_that_only_waits_for_another_is_no_shortage() {
     refused.expect("one of them is refused");
     cluster.served(LATE).await;
     assert_eq!(notices(&cluster, LATE).await, [""; 0]);
-    let page = recorder.handle().render();
-    assert!(page.contains("halley_replica_disk_short_of_room 0"));
-    assert!(!page.contains("halley_replica_disk_shortages_total"));
+    assert_eq!(disk_metric(&recorder, "short_of_room"), Some(0));
+    assert_eq!(disk_metric(&recorder, "shortages_total"), None);
 }
 
 #[tokio::test(start_paused = true)]
@@ -240,6 +240,5 @@ async fn leaders_snapshots_that_arrive_together_are_counted_together() {
     let cluster = with_a_late_replica(2, 400, 10_300_000).await;
     cluster.served(LATE).await;
     assert_eq!(notices(&cluster, LATE).await, [""; 0]);
-    let page = recorder.handle().render();
-    assert!(page.contains("halley_replica_disk_shortages_total 1"));
+    assert_eq!(disk_metric(&recorder, "shortages_total"), Some(1));
 }
