@@ -157,7 +157,8 @@ impl Group {
             .await
             .map_err(|error| error.to_string())?;
         // It counts once it is installed, and is gone with this if Raft does not want it.
-        let snapshot = described(file).map_err(|error| error.to_string())?;
+        let mut snapshot = described(file).map_err(|error| error.to_string())?;
+        snapshot.snapshot.arriving = Some(arriving);
         let raft = self.raft.clone();
         let installing = async move { raft.install_full_snapshot(vote.into(), snapshot).await };
         let answer = self.within(installing).await;

@@ -77,15 +77,16 @@ impl Node {
     /// It `was` so at the last look.
     pub(super) fn is_short_of_room(&self, was: bool) -> bool {
         let seen = *held(&self.disk_seen);
-        let (mut sizes, mut free, mut arriving) = (Vec::new(), seen.free, 0_u64);
+        let (mut sizes, mut free, mut at_once) = (Vec::new(), seen.free, 0_u64);
         let (mut waits, mut under_way) = (false, false);
         for shard in self.shards() {
             let (own, room) = (self.snapshot_sizes(shard), &shard.group.snapshot_room);
             // As it was before they began, since they are counted whole. What they book may be a generous estimate.
             free = free.saturating_add(room.written() + room.received());
             under_way |= room.is_in_use();
-            // Leaders do not wait for each other.
-            arriving = arriving.saturating_add(room.arriving());
+            // Those that have begun do not wait for each other.
+            let writing = if room.is_in_use() { own.next } else { 0 };
+            at_once = at_once.saturating_add(room.arriving().saturating_add(writing));
             // Once none is due, no other try says that there is room again.
             let is_due = || {
                 shard
@@ -99,7 +100,7 @@ impl Node {
         }
         let for_log = limits::EARLY_SNAPSHOT_SEGMENTS * self.config.keeping.segment_bytes;
         let margin = seen.full_bytes + for_log.max(seen.full_bytes / 2);
-        let needed = margin.saturating_add(needed(&sizes).max(arriving));
+        let needed = margin.saturating_add(needed(&sizes).max(at_once));
         let is_short = waits || free < needed || (was && under_way);
         // A full disk has its own notice.
         let notice = (is_short && seen.scarce.is_none()).then(|| {

@@ -22,8 +22,8 @@ use super::{
     message::{self, SnapshotForm},
 };
 use crate::{limits, malformed::Malformed};
-use builder::Builder;
 pub(crate) use builder::SnapshotRoom;
+use builder::{Arriving, Builder};
 
 /// What a group's entries change.
 pub(crate) trait Machine: Send + Sync + 'static {
@@ -52,13 +52,30 @@ pub(crate) trait Frozen: Send + Sync {
     fn write(&self, out: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()>;
 }
 
-/// `None` only from a [`Builder`] that found no room.
-pub(super) type SnapshotData = Option<SnapshotFile>;
+/// A snapshot's content in Raft's hands.
+#[derive(Debug, Default)]
+pub(crate) struct SnapshotData {
+    /// `None` only from a [`Builder`] that found no room.
+    file: Option<SnapshotFile>,
+    /// Of one that a leader has sent. Raft goes on installing it when that leader is lost.
+    pub(crate) arriving: Option<Arriving>,
+}
+
+impl From<SnapshotFile> for SnapshotData {
+    fn from(file: SnapshotFile) -> Self {
+        Self {
+            file: Some(file),
+            arriving: None,
+        }
+    }
+}
+
 pub(super) type RaftSnapshot = Snapshot<LeaderId, Membership, SnapshotData>;
 
 /// The file of a snapshot that Raft sends or installs.
 pub(super) fn file_of(data: SnapshotData) -> SnapshotFile {
-    data.expect("Raft keeps only the head of what a builder returns")
+    let file = data.file;
+    file.expect("Raft keeps only the head of what a builder returns")
 }
 
 /// A group's state as openraft moves it.
@@ -175,8 +192,9 @@ impl RaftStateMachine<Types> for GroupState {
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta,
-        snapshot: SnapshotData,
+        mut snapshot: SnapshotData,
     ) -> io::Result<()> {
+        let _until_installed = snapshot.arriving.take();
         let snapshot = file_of(snapshot);
         let machine = Arc::clone(&self.machine);
         let (group, snapshots) = (self.group, self.snapshots.clone());
@@ -213,7 +231,7 @@ pub(crate) fn described(snapshot: SnapshotFile) -> io::Result<RaftSnapshot> {
     let form: SnapshotForm = message::decode("head of a snapshot", snapshot.head.clone())?;
     Ok(Snapshot {
         meta: form.into(),
-        snapshot: Some(snapshot),
+        snapshot: snapshot.into(),
     })
 }
 

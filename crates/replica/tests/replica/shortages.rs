@@ -6,7 +6,8 @@ use halley_env::{Disk as _, MemoryDisk};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
 
 use crate::{
-    cluster::Cluster,
+    cluster::{Cluster, pause::Within},
+    replacing::until,
     small_disks::{on_disks_of, publish_keys},
 };
 
@@ -166,15 +167,19 @@ async fn a_leader_that_is_short_of_room_gives_up_a_follower_that_lags_before_it_
     cluster.assert_nobody_ended();
 }
 
-/// Three replicas of so many `shards` that keep 5 MB each. The last one stored so many events of each, missed 400, and starts with so
-/// many bytes `free`.
-async fn with_a_late_replica(shards: u16, stored: usize, free: u64) -> Cluster {
+/// Three replicas of so many `shards` that keep 5 MB each. Their disks are full below 1 MB.
+async fn three_that_keep_five_megabytes(shards: u16) -> Cluster {
     let cluster = on_disks_of(1_000 * MB, 3, |cluster| {
         (cluster.shards, cluster.disk.free_min) = (shards, MB);
         cluster.settings.retention.events_max = 100;
         cluster.settings.retention.bytes_max = 20 * MB;
     });
-    let mut cluster = cluster.await;
+    cluster.await
+}
+
+/// The same, of which the last one stored so many events of each shard, missed 400, and starts with so many bytes `free`.
+async fn with_a_late_replica(shards: u16, stored: usize, free: u64) -> Cluster {
+    let mut cluster = three_that_keep_five_megabytes(shards).await;
     publish(&cluster, 0, stored).await;
     cluster.stop(LATE).await;
     publish(&cluster, 0, 400).await;
@@ -219,13 +224,8 @@ async fn a_leaders_snapshot_that_only_waits_for_another_is_no_shortage() {
     let _recording = metrics::set_default_local_recorder(&recorder);
     // Enough for one snapshot after the other, and not for both at once.
     let cluster = with_a_late_replica(2, 400, 9 * MB).await;
-    let refused = async {
-        while !format!("{:?}", cluster.replica(LATE).checks()).contains("waits for room") {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    let refused = tokio::time::timeout(Duration::from_secs(60), refused).await;
-    refused.expect("one of them is refused");
+    let checks = || format!("{:?}", cluster.replica(LATE).checks());
+    until("a refusal", async || checks().contains("waits for room")).await;
     cluster.served(LATE).await;
     assert_eq!(notices(&cluster, LATE).await, [""; 0]);
     assert_eq!(disk_metric(&recorder, "short_of_room"), Some(0));
@@ -241,4 +241,108 @@ async fn leaders_snapshots_that_arrive_together_are_counted_together() {
     cluster.served(LATE).await;
     assert_eq!(notices(&cluster, LATE).await, [""; 0]);
     assert_eq!(disk_metric(&recorder, "shortages_total"), Some(1));
+}
+
+/// Publishes at the first replica until so many snapshots of another, at `index`, have paused after 3 MiB.
+async fn pause_snapshots(cluster: &Cluster, index: usize, count: usize) {
+    let pause = &cluster.places[index].hang.pause;
+    pause.set(Some(Within::Writing));
+    let paused = async {
+        while pause.count() < count {
+            publish(cluster, 0, 1).await;
+        }
+    };
+    let paused = tokio::time::timeout(Duration::from_secs(120), paused).await;
+    paused.expect("snapshots become due");
+    write_for_others(&cluster.places[index].disk);
+}
+
+/// Whether a replica takes its disk for short of room with so many bytes `free`.
+async fn is_short_with(cluster: &Cluster, index: usize, free: u64) -> bool {
+    cluster.places[index].disk.fill(free);
+    notices(cluster, index).await.concat().contains(SHORT)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_under_way_counts_once_and_not_as_generously_as_it_has_booked() {
+    let cluster = on_disks_of(1_000 * MB, 1, |cluster| {
+        (cluster.shards, cluster.disk.free_min) = (1, 10 * MB);
+    });
+    let cluster = cluster.await;
+    publish_keys(&cluster).await;
+    pause_snapshots(&cluster, 0, 1).await;
+    // It has booked over 15 MB, and has 4 MB left to write. They must leave 15 MB.
+    assert!(!is_short_with(&cluster, 0, 21 * MB).await);
+    assert!(is_short_with(&cluster, 0, 18 * MB).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn own_snapshots_that_are_written_together_are_counted_together() {
+    let cluster = on_disks_of(1_000 * MB, 1, |cluster| {
+        cluster.disk.free_min = 10 * MB;
+        cluster.settings.retention.events_max = 100;
+        cluster.settings.retention.bytes_max = 20 * MB;
+    });
+    let cluster = cluster.await;
+    publish(&cluster, 0, 400).await;
+    pause_snapshots(&cluster, 0, 2).await;
+    // Each has 2 MB left to write. They must leave 15 MB.
+    assert!(!is_short_with(&cluster, 0, 20 * MB).await);
+    assert!(is_short_with(&cluster, 0, 18 * MB).await);
+
+    // One after the other they fit, once the oldest ones are gone.
+    cluster.places[0].hang.pause.set(None);
+    assert_eq!(notices(&cluster, 0).await, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leaders_snapshot_counts_beside_the_one_that_its_shard_is_writing() {
+    // Its own has 2 MB left to write, the leader's has 5 MB. They must leave 1.5 MB.
+    for (free, shortages) in [(8 * MB, Some(1)), (10 * MB, None)] {
+        let recorder = PrometheusBuilder::new().build_recorder();
+        let _recording = metrics::set_default_local_recorder(&recorder);
+        let cluster = three_that_keep_five_megabytes(1).await;
+        publish(&cluster, 0, 400).await;
+        let follower = 1 + usize::from(cluster.leader().await == 1);
+        pause_snapshots(&cluster, follower, 1).await;
+        let (place, address) = (&cluster.places[follower], cluster.address(follower));
+        cluster.net.unplug(&address);
+        publish(&cluster, 0, 400).await;
+        assert!(!is_short_with(&cluster, follower, free).await);
+
+        cluster.net.slow_down(&address, Duration::from_secs(1));
+        let answering = cluster.replica(follower).answering();
+        cluster.net.plug(&address, answering);
+        let unfinished = || cluster.unfinished(follower).len();
+        until("the leader's comes", async || unfinished() == 2).await;
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        assert_eq!(disk_metric(&recorder, "shortages_total"), shortages);
+
+        place.hang.pause.set(None);
+        cluster.served(follower).await;
+        until("both end", async || unfinished() == 0).await;
+        assert_eq!(cluster.net.snapshots(&address), 1);
+        assert_eq!(notices(&cluster, follower).await, [""; 0]);
+        cluster.assert_nobody_ended();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_that_is_being_installed_counts_once_when_its_leader_is_lost() {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let _recording = metrics::set_default_local_recorder(&recorder);
+    // Enough for one snapshot, and not for two.
+    let cluster = with_a_late_replica(1, 400, 10 * MB).await;
+    let (pause, before) = (&cluster.places[LATE].hang.pause, cluster.snapshots(LATE));
+    pause.set(Some(Within::Installing));
+    until("it pauses", async || pause.count() == 1).await;
+    cluster.net.unplug(&cluster.address(LATE));
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!(cluster.unfinished(LATE).len(), 1);
+
+    pause.set(None);
+    until("it ends", async || cluster.unfinished(LATE).is_empty()).await;
+    assert_eq!(notices(&cluster, LATE).await, [""; 0]);
+    assert_ne!(cluster.snapshots(LATE).last(), before.last());
+    assert_eq!(disk_metric(&recorder, "shortages_total"), None);
 }

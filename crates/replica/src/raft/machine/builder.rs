@@ -41,13 +41,14 @@ pub(crate) struct SnapshotRoom {
 }
 
 /// A leader's snapshot is being taken for as long as this lives.
-pub(crate) struct Arriving<'a> {
-    room: &'a SnapshotRoom,
+#[derive(Debug)]
+pub(crate) struct Arriving {
+    room: Arc<SnapshotRoom>,
     told: u64,
     received: u64,
 }
 
-impl Arriving<'_> {
+impl Arriving {
     /// So many more `bytes` have come; how many have by now.
     pub(crate) fn note_received(&mut self, bytes: u64) -> u64 {
         self.room.received.fetch_add(bytes, Ordering::Relaxed);
@@ -56,9 +57,9 @@ impl Arriving<'_> {
     }
 }
 
-impl Drop for Arriving<'_> {
+impl Drop for Arriving {
     fn drop(&mut self) {
-        let room = self.room;
+        let room = &self.room;
         room.told.fetch_sub(self.told, Ordering::Relaxed);
         room.received.fetch_sub(self.received, Ordering::Relaxed);
     }
@@ -78,10 +79,10 @@ impl SnapshotRoom {
     }
 
     /// A leader begins to send a snapshot of the bytes that it has `told`.
-    pub(crate) fn note_arriving(&self, told: u64) -> Arriving<'_> {
+    pub(crate) fn note_arriving(self: &Arc<Self>, told: u64) -> Arriving {
         self.told.fetch_add(told, Ordering::Relaxed);
         Arriving {
-            room: self,
+            room: Arc::clone(self),
             told,
             received: 0,
         }
@@ -202,7 +203,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
                 metrics::counter!("halley_replica_snapshots_written_total").increment(1);
                 Ok(Snapshot {
                     meta: self.meta.clone(),
-                    snapshot: Some(file),
+                    snapshot: file.into(),
                 })
             }
             Err(error) if is_full(&error) && self.wanted.strong_count() > 0 => {
@@ -213,7 +214,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
                 // An error would end Raft. A snapshot that is no newer than the one it has, it ignores.
                 Ok(Snapshot {
                     meta: SnapshotMeta::default(),
-                    snapshot: None,
+                    snapshot: SnapshotData::default(),
                 })
             }
             Err(error) => Err(error),

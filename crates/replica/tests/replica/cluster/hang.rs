@@ -11,12 +11,15 @@ use std::{
 use halley_env::{BoxFuture, InlineSpawn, Spawn, Step, Task, Worker};
 use tokio::sync::watch;
 
+use super::pause::{Pause, Within};
+
 /// The tasks of one place, and whether its disk hangs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Hang {
     hangs: watch::Sender<bool>,
     sync_ms: Arc<AtomicU64>,
     holds_snapshots: watch::Sender<bool>,
+    pub(crate) pause: Pause,
 }
 
 impl Hang {
@@ -82,6 +85,9 @@ impl Spawn for Hang {
     }
 
     fn blocking(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()> {
+        if self.pause.is(Within::Installing) {
+            return self.pause.run(Within::Installing, work);
+        }
         if !self.is_set() {
             return InlineSpawn.blocking(work);
         }
@@ -90,6 +96,9 @@ impl Spawn for Hang {
     }
 
     fn unhurried(&self, _: &'static str, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()> {
+        if self.pause.is(Within::Writing) {
+            return self.pause.run(Within::Writing, work);
+        }
         let (done, mut holds) = (self.blocking(work), self.holds_snapshots.subscribe());
         Box::pin(async move {
             done.await;

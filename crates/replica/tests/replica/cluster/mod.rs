@@ -3,6 +3,7 @@
 mod hang;
 mod leaders;
 pub(crate) mod net;
+pub(crate) mod pause;
 
 use std::{
     ops::Range,
@@ -14,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use halley_env::{BoxFuture, Clock, Disk, Env, InlineSpawn, MemoryDisk, Rng, SystemClock};
+use halley_env::{BoxFuture, Clock, Env, InlineSpawn, MemoryDisk, Rng, SystemClock};
 use halley_log::{Group, PublishError, Publisher, ShardLog};
 use halley_replica::{Addresses, Bootstrap, DiskBounds, Keeping, Replica, ReplicaConfig, Timing};
 use halley_shard::{ChannelName, Content, Publication, Settings, ShardCount};
@@ -193,7 +194,7 @@ impl Cluster {
         };
         let ended = Arc::clone(&place.ended);
         let fatal = Arc::new(move |why: String| ended.lock().expect("a list").push(why));
-        let disk = Arc::clone(&place.disk) as Arc<dyn Disk>;
+        let disk = Arc::new(pause::PausingDisk(Arc::clone(&place.disk)));
         let clock = Ahead {
             clock: SystemClock::new(),
             ms: Arc::clone(&place.ahead_ms),
