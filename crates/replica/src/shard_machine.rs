@@ -91,6 +91,10 @@ impl Frozen for FrozenShard {
         self.0.estimated_bytes()
     }
 
+    fn stored_bytes(&self) -> u64 {
+        self.0.stored_bytes()
+    }
+
     fn write(&self, out: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
         codec::encode_snapshot(&self.0).try_for_each(|piece| out(&piece))
     }

@@ -85,8 +85,7 @@ impl Node {
             free = free.saturating_add(room.written() + room.received());
             under_way |= room.is_in_use();
             // Those that have begun do not wait for each other.
-            let writing = if room.is_in_use() { own.next } else { 0 };
-            at_once = at_once.saturating_add(room.arriving().saturating_add(writing));
+            at_once = at_once.saturating_add(room.arriving().saturating_add(room.writing()));
             // Once none is due, no other try says that there is room again.
             let is_due = || {
                 shard

@@ -46,8 +46,12 @@ pub(crate) trait Machine: Send + Sync + 'static {
 
 /// A frozen state, to be written.
 pub(crate) trait Frozen: Send + Sync {
-    /// About how long the content is; cheap.
+    /// About how long the content is, rather more; cheap.
     fn estimated_bytes(&self) -> u64;
+    /// The same as closely as is cheap, perhaps less.
+    fn stored_bytes(&self) -> u64 {
+        self.estimated_bytes()
+    }
     /// Gives the content to `out`, piece by piece. May take long.
     fn write(&self, out: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()>;
 }

@@ -243,10 +243,10 @@ async fn leaders_snapshots_that_arrive_together_are_counted_together() {
     assert_eq!(disk_metric(&recorder, "shortages_total"), Some(1));
 }
 
-/// Publishes at the first replica until so many snapshots of another, at `index`, have paused after 3 MiB.
+/// Publishes at the first replica until so many snapshots of the one at `index` have paused after 3 MiB.
 async fn pause_snapshots(cluster: &Cluster, index: usize, count: usize) {
     let pause = &cluster.places[index].hang.pause;
-    pause.set(Some(Within::Writing));
+    pause.set(Within::Writing);
     let paused = async {
         while pause.count() < count {
             publish(cluster, 0, 1).await;
@@ -271,9 +271,23 @@ async fn a_snapshot_under_way_counts_once_and_not_as_generously_as_it_has_booked
     let cluster = cluster.await;
     publish_keys(&cluster).await;
     pause_snapshots(&cluster, 0, 1).await;
-    // It has booked over 15 MB, and has 4 MB left to write. They must leave 15 MB.
+    // It has booked over 15 MB. Of its keys and remembered answers 4 MB are yet to come, which must leave 15 MB.
     assert!(!is_short_with(&cluster, 0, 21 * MB).await);
     assert!(is_short_with(&cluster, 0, 18 * MB).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_under_way_does_not_shrink_with_its_shard() {
+    let cluster = with_five_megabytes().await;
+    pause_snapshots(&cluster, 0, 1).await;
+    let channel = &cluster.channel_of_each_shard()[0];
+    for _ in 0..100 {
+        let published = cluster.publish_to(0, channel, 1).await;
+        published.expect("it is stored");
+    }
+    // It has 2 MB left to write. They must leave 15 MB.
+    assert!(!is_short_with(&cluster, 0, 18 * MB).await);
+    assert!(is_short_with(&cluster, 0, 16 * MB).await);
 }
 
 #[tokio::test(start_paused = true)]
@@ -291,7 +305,7 @@ async fn own_snapshots_that_are_written_together_are_counted_together() {
     assert!(is_short_with(&cluster, 0, 18 * MB).await);
 
     // One after the other they fit, once the oldest ones are gone.
-    cluster.places[0].hang.pause.set(None);
+    cluster.places[0].hang.pause.end();
     assert_eq!(notices(&cluster, 0).await, [""; 0]);
 }
 
@@ -318,7 +332,7 @@ async fn a_leaders_snapshot_counts_beside_the_one_that_its_shard_is_writing() {
         tokio::time::sleep(Duration::from_secs(2)).await;
         assert_eq!(disk_metric(&recorder, "shortages_total"), shortages);
 
-        place.hang.pause.set(None);
+        place.hang.pause.end();
         cluster.served(follower).await;
         until("both end", async || unfinished() == 0).await;
         assert_eq!(cluster.net.snapshots(&address), 1);
@@ -334,13 +348,13 @@ async fn a_snapshot_that_is_being_installed_counts_once_when_its_leader_is_lost(
     // Enough for one snapshot, and not for two.
     let cluster = with_a_late_replica(1, 400, 10 * MB).await;
     let (pause, before) = (&cluster.places[LATE].hang.pause, cluster.snapshots(LATE));
-    pause.set(Some(Within::Installing));
+    pause.set(Within::Installing);
     until("it pauses", async || pause.count() == 1).await;
     cluster.net.unplug(&cluster.address(LATE));
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert_eq!(cluster.unfinished(LATE).len(), 1);
 
-    pause.set(None);
+    pause.end();
     until("it ends", async || cluster.unfinished(LATE).is_empty()).await;
     assert_eq!(notices(&cluster, LATE).await, [""; 0]);
     assert_ne!(cluster.snapshots(LATE).last(), before.last());

@@ -32,7 +32,8 @@ pub(crate) struct SnapshotRoom {
     /// Tries without room since the last snapshot that was written.
     failures: AtomicU32,
     is_in_use: AtomicBool,
-    /// Bytes of the snapshot that is under way.
+    /// About the bytes of the snapshot that is under way, and those of them that are written.
+    expected: AtomicU64,
     written: AtomicU64,
     /// Bytes of the leaders' snapshots that are being taken, as they were told, and those of them that have come.
     told: AtomicU64,
@@ -71,6 +72,7 @@ impl SnapshotRoom {
             for_log,
             failures: AtomicU32::new(0),
             is_in_use: AtomicBool::new(false),
+            expected: AtomicU64::new(0),
             written: AtomicU64::new(0),
             told: AtomicU64::new(0),
             received: AtomicU64::new(0),
@@ -111,6 +113,11 @@ impl SnapshotRoom {
     /// Bytes that the snapshot has taken so far, while it [is in use](Self::is_in_use).
     pub(crate) fn written(&self) -> u64 {
         self.written.load(Ordering::Relaxed)
+    }
+
+    /// About the bytes that it will have taken in the end, whatever has become of its shard; else 0.
+    pub(crate) fn writing(&self) -> u64 {
+        self.expected.load(Ordering::Relaxed).max(self.written())
     }
 
     /// Books room in what is `free`. The bytes of a snapshot that may not fit are counted first, without writing them.
@@ -194,7 +201,10 @@ impl RaftSnapshotBuilder<Types> for Builder {
         let frozen = self.frozen.take();
         let frozen = frozen.ok_or_else(|| io::Error::other("a builder builds once"))?;
         self.room.is_in_use.store(true, Ordering::Relaxed);
+        let expected = frozen.stored_bytes();
+        self.room.expected.store(expected, Ordering::Relaxed);
         let written = self.write(frozen).await;
+        self.room.expected.store(0, Ordering::Relaxed);
         self.room.is_in_use.store(false, Ordering::Relaxed);
         self.room.written.store(0, Ordering::Relaxed);
         match written {

@@ -6,12 +6,12 @@ use std::{
     cell::RefCell,
     io,
     path::{Path, PathBuf},
-    sync::{Arc, mpsc},
+    sync::{Arc, Mutex, MutexGuard, mpsc},
     thread,
 };
 
 use halley_env::{BoxFuture, Disk, DiskFile, DiskLock, MemoryDisk, Space};
-use tokio::{runtime::Handle, sync::watch};
+use tokio::{runtime::Handle, sync::Notify};
 
 /// Bytes of its own snapshot that a replica has written when it pauses.
 const WRITTEN_AT_PAUSE: u64 = 3 * 1024 * 1024;
@@ -45,23 +45,39 @@ fn pass(here: Within) {
 /// Whether and where one place pauses.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pause {
-    within: watch::Sender<Option<Within>>,
-    paused: watch::Sender<usize>,
+    state: Arc<Mutex<State>>,
+    go_on: Arc<Notify>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    within: Option<Within>,
+    paused: usize,
 }
 
 impl Pause {
-    /// Snapshots that begin from now on pause there; with `None` all go on.
-    pub(crate) fn set(&self, within: Option<Within>) {
-        self.within.send_replace(within);
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("nobody panics holding it")
+    }
+
+    /// Snapshots that begin from now on pause there.
+    pub(crate) fn set(&self, within: Within) {
+        self.state().within = Some(within);
+    }
+
+    /// All go on, and no others pause.
+    pub(crate) fn end(&self) {
+        *self.state() = State::default();
+        self.go_on.notify_waiters();
     }
 
     pub(super) fn is(&self, within: Within) -> bool {
-        *self.within.borrow() == Some(within)
+        self.state().within == Some(within)
     }
 
     /// How many snapshots are paused.
     pub(crate) fn count(&self) -> usize {
-        *self.paused.borrow()
+        self.state().paused
     }
 
     /// Does `work`, which pauses if it gets to `within`.
@@ -78,11 +94,11 @@ impl Pause {
                 ORDER.set(Some((within, tell)));
                 work();
             });
-            if let Ok(_go_on) = told.recv() {
-                pause.paused.send_modify(|count| *count += 1);
-                let mut within = pause.within.subscribe();
-                drop(within.wait_for(Option::is_none).await);
-                pause.paused.send_modify(|count| *count -= 1);
+            if let Ok(_until_dropped) = told.recv()
+                && pause.is(within)
+            {
+                pause.state().paused += 1;
+                pause.go_on.notified().await;
             }
             thread.join().expect("it does not panic");
         });
