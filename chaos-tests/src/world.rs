@@ -18,7 +18,7 @@ pub(crate) mod link;
 pub(crate) mod names;
 pub(crate) mod net;
 pub(crate) mod node;
-mod probe;
+pub(crate) mod probe;
 mod reset;
 mod run_file;
 pub(crate) mod shim;

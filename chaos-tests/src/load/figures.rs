@@ -3,8 +3,12 @@
 //! Invariant: counts only rise.
 
 use std::{
+    collections::BTreeMap,
     fmt,
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
 };
 
 use halley_checker::history::{Outcome, Transport};
@@ -29,6 +33,7 @@ pub(super) struct Counts {
     acknowledged: AtomicU64,
     unknown: AtomicU64,
     refused: AtomicU64,
+    causes: Mutex<BTreeMap<String, u64>>,
     pub(super) gaps: AtomicU64,
     pub(super) node_moves: AtomicU64,
     pub(super) transport_moves: AtomicU64,
@@ -46,8 +51,15 @@ pub(super) fn add(count: &AtomicU64) {
 }
 
 impl Counts {
-    /// An attempt has an outcome.
-    pub(super) fn published(&self, outcome: &Outcome) {
+    fn causes(&self) -> MutexGuard<'_, BTreeMap<String, u64>> {
+        self.causes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// An attempt has an outcome, and a `cause` unless it was acknowledged.
+    pub(super) fn published(&self, outcome: &Outcome, cause: Option<&str>) {
+        if let Some(cause) = cause {
+            *self.causes().entry(cause.to_owned()).or_default() += 1;
+        }
         add(match outcome {
             Outcome::Ok { .. } => &self.acknowledged,
             Outcome::Unknown => &self.unknown,
@@ -78,6 +90,7 @@ impl Counts {
             acknowledged: self.acknowledged.load(Relaxed),
             unknown: self.unknown.load(Relaxed),
             refused: self.refused.load(Relaxed),
+            causes: self.causes().clone(),
             gaps: self.gaps.load(Relaxed),
             node_moves: self.node_moves.load(Relaxed),
             transport_moves: self.transport_moves.load(Relaxed),
@@ -105,6 +118,8 @@ pub struct Figures {
     pub unknown: u64,
     /// Attempts that were refused.
     pub refused: u64,
+    /// Those of unknown outcome and the refused ones, by their error's code or what else is known.
+    pub causes: BTreeMap<String, u64>,
     /// Gaps that subscribers were told of.
     pub gaps: u64,
     /// Sessions that went on at another node than the one before.
@@ -132,12 +147,17 @@ impl fmt::Display for Figures {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} acknowledged, {} unknown, {} refused; {} deliveries (",
-            self.acknowledged,
-            self.unknown,
-            self.refused,
-            self.delivered()
+            "{} acknowledged, {} unknown, {} refused",
+            self.acknowledged, self.unknown, self.refused
         )?;
+        if !self.causes.is_empty() {
+            let causes = self
+                .causes
+                .iter()
+                .map(|(cause, count)| format!("{cause} {count}"));
+            write!(f, " ({})", causes.collect::<Vec<_>>().join(", "))?;
+        }
+        write!(f, "; {} deliveries (", self.delivered())?;
         for (place, (name, count)) in self.deliveries.iter().enumerate() {
             write!(f, "{}{name} {count}", if place > 0 { ", " } else { "" })?;
         }
@@ -150,5 +170,22 @@ impl fmt::Display for Figures {
             "), {} moves between nodes, {} between transports, {} torn; {} reads",
             self.node_moves, self.transport_moves, self.torn, self.reads
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn attempts_that_were_not_acknowledged_are_told_by_cause() {
+        let counts = Counts::default();
+        let told = || counts.figures().to_string();
+        assert!(told().starts_with("0 acknowledged, 0 unknown, 0 refused; 0 deliveries"));
+        counts.published(&Outcome::Failed, Some("overloaded"));
+        counts.published(&Outcome::Unknown, Some("overloaded"));
+        counts.published(&Outcome::Unknown, Some("no answer"));
+        let expected = "2 unknown, 1 refused (no answer 1, overloaded 2); 0 deliveries";
+        assert!(told().contains(expected), "{}", told());
     }
 }

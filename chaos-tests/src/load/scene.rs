@@ -214,7 +214,8 @@ impl Scene {
             attempt,
             outcome: heard.outcome,
         });
-        self.counts.published(&heard.outcome);
+        self.counts
+            .published(&heard.outcome, heard.cause.as_deref());
         if let Some(cursor) = &heard.cursor {
             let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
             newest.insert(channel, (attempt, cursor.clone()));
@@ -234,14 +235,22 @@ pub(super) struct Heard {
     pub(super) outcome: Outcome,
     /// Of an acknowledged one.
     pub(super) cursor: Option<String>,
+    /// Of another one: its error's code, or what else is known.
+    pub(super) cause: Option<String>,
 }
 
 impl Heard {
-    /// Without a cursor.
-    pub(super) fn of(outcome: Outcome) -> Self {
+    /// Of an attempt whose answer cannot be understood.
+    pub(super) fn unreadable() -> Self {
+        Self::of(Outcome::Unknown, "unreadable answer")
+    }
+
+    /// Of an attempt that was not acknowledged.
+    pub(super) fn of(outcome: Outcome, cause: &str) -> Self {
         Self {
             outcome,
             cursor: None,
+            cause: Some(cause.to_owned()),
         }
     }
 }

@@ -29,7 +29,7 @@ use crate::{
     report::{self, Run},
     story::{self, Stage, storm},
     strike::Field,
-    world::shim::DiskMode,
+    world::{probe, shim::DiskMode},
 };
 
 /// How long anything may take to be delivered once faults are over, and every subscriber to have read everything:
@@ -254,15 +254,20 @@ impl Course {
     }
 }
 
-/// Says which replicas were short of room, since a good run leaves no logs that would show it.
+/// Says how often each replica was short of room, since a good run leaves no logs that would show it.
 async fn tell_shortages(field: &Field) {
+    let mut told = Vec::new();
     for node in field.world.replicas() {
-        let times = node.metric("halley_replica_disk_shortages_total").await;
-        if let Some(times) = times.filter(|times| *times > 0.0) {
-            let name = node.name();
-            println!("  shortages of room at {name} since its last start: {times}");
-        }
+        let times = node.metrics().await.map_or("unknown".to_owned(), |page| {
+            let times = probe::metric(&page, "halley_replica_disk_shortages_total");
+            times.unwrap_or(0.0).to_string()
+        });
+        told.push(format!("{} {times}", node.name()));
     }
+    println!(
+        "  shortages of room since each replica's last start: {}",
+        told.join(", ")
+    );
 }
 
 /// What every run promises its checker, where keys are remembered for so long.

@@ -58,18 +58,21 @@ async fn post(scene: &Scene, target: &Target, letter: &Letter) -> Heard {
     match http::call(&target.door.http, &request, CALL, ANSWER_MAX).await {
         Ok((200, body)) => match serde_json::from_slice::<ResultForm<'_>>(&body) {
             Ok(form) => result(&form),
-            Err(_) => Heard::of(Outcome::Unknown),
+            Err(_) => Heard::unreadable(),
         },
-        other => Heard::of(refusal(&other)),
+        other => refusal(&other),
     }
 }
 
 /// What an answer that is no result means.
-pub(super) fn refusal(answer: &Result<(u16, Vec<u8>), Trouble>) -> Outcome {
+pub(super) fn refusal(answer: &Result<(u16, Vec<u8>), Trouble>) -> Heard {
     match answer {
-        Ok((_, body)) => problem(body).map_or(Outcome::Unknown, |code| of_code(&code)),
-        Err(Trouble::Unsent) => Outcome::Failed,
-        Err(Trouble::Broken) => Outcome::Unknown,
+        Ok((_, body)) => match problem(body) {
+            Some(code) => Heard::of(of_code(&code), &code),
+            None => Heard::unreadable(),
+        },
+        Err(Trouble::Unsent) => Heard::of(Outcome::Failed, "not sent"),
+        Err(Trouble::Broken) => Heard::of(Outcome::Unknown, "no answer"),
     }
 }
 
@@ -82,9 +85,10 @@ pub(super) fn result(form: &ResultForm<'_>) -> Heard {
                 duplicate: form.duplicate,
             },
             cursor: form.cursor.as_deref().map(str::to_owned),
+            cause: None,
         },
-        (_, Some(error)) => Heard::of(of_code(&error.code)),
-        (None, None) => Heard::of(Outcome::Unknown),
+        (_, Some(error)) => Heard::of(of_code(&error.code), &error.code),
+        (None, None) => Heard::unreadable(),
     }
 }
 
@@ -108,13 +112,14 @@ pub(super) fn heard(answer: Result<Published, ClientError>) -> Heard {
                 duplicate: published.duplicate,
             },
             cursor: Some(published.cursor),
+            cause: None,
         },
-        Err(error) if error.is_retryable() => Heard::of(Outcome::Unknown),
-        Err(error) => Heard::of(match of_code(error.code()) {
+        Err(error) if error.is_retryable() => Heard::of(Outcome::Unknown, error.code()),
+        Err(error) => match of_code(error.code()) {
             // An earlier try may have been stored before its number grew too old.
-            Outcome::Stale => Outcome::Unknown,
-            other => other,
-        }),
+            Outcome::Stale => Heard::of(Outcome::Unknown, error.code()),
+            other => Heard::of(other, error.code()),
+        },
     }
 }
 
@@ -126,18 +131,20 @@ mod tests {
     fn only_definite_refusals_are_failures() {
         let told = |code: &str| {
             let body = format!(r#"{{"type":"urn:halley:error:{code}"}}"#);
-            refusal(&Ok((503, body.into_bytes())))
+            let heard = refusal(&Ok((503, body.into_bytes())));
+            assert_eq!(heard.cause.as_deref(), Some(code));
+            heard.outcome
         };
         assert_eq!(told("no_leader"), Outcome::Failed);
         assert_eq!(told("unknown_outcome"), Outcome::Unknown);
         assert_eq!(told("key_conflict"), Outcome::KeyConflict);
         assert_eq!(told("stale_key"), Outcome::Stale);
         assert_eq!(
-            refusal(&Ok((502, b"bad gateway".to_vec()))),
+            refusal(&Ok((502, b"bad gateway".to_vec()))).outcome,
             Outcome::Unknown
         );
-        assert_eq!(refusal(&Err(Trouble::Unsent)), Outcome::Failed);
-        assert_eq!(refusal(&Err(Trouble::Broken)), Outcome::Unknown);
+        assert_eq!(refusal(&Err(Trouble::Unsent)).outcome, Outcome::Failed);
+        assert_eq!(refusal(&Err(Trouble::Broken)).outcome, Outcome::Unknown);
         let refused = |code: &str| {
             let error = ClientError::Refused {
                 code: code.to_owned(),

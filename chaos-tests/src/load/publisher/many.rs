@@ -125,8 +125,8 @@ async fn array(scene: &Scene, target: &Target, letters: &[Letter]) -> Vec<Heard>
             Ok(forms) if forms.len() == letters.len() => {
                 forms.iter().map(attempt::result).collect()
             }
-            _ => vec![Heard::of(Outcome::Unknown); letters.len()],
+            _ => vec![Heard::unreadable(); letters.len()],
         };
     }
-    vec![Heard::of(attempt::refusal(&answer)); letters.len()]
+    vec![attempt::refusal(&answer); letters.len()]
 }
