@@ -46,9 +46,9 @@ pub(crate) trait Machine: Send + Sync + 'static {
 
 /// A frozen state, to be written.
 pub(crate) trait Frozen: Send + Sync {
-    /// About how long the content is, rather more; cheap.
+    /// A generous estimate of the content's length, by which room is booked; cheap.
     fn estimated_bytes(&self) -> u64;
-    /// The same as closely as is cheap, perhaps less.
+    /// A closer estimate, which may be too low, by which a shortage is judged; cheap.
     fn stored_bytes(&self) -> u64 {
         self.estimated_bytes()
     }

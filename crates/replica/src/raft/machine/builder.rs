@@ -115,7 +115,7 @@ impl SnapshotRoom {
         self.written.load(Ordering::Relaxed)
     }
 
-    /// About the bytes that it will have taken in the end, whatever has become of its shard; else 0.
+    /// About the whole size of the own snapshot that is under way, by the state that was frozen for it; 0 if there is none.
     pub(crate) fn writing(&self) -> u64 {
         self.expected.load(Ordering::Relaxed).max(self.written())
     }

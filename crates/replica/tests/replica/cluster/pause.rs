@@ -26,16 +26,16 @@ pub(crate) enum Within {
 }
 
 /// Where a thread is to pause, and whom it tells. It goes on when the sender that it has handed over is dropped.
-type Order = (Within, mpsc::Sender<mpsc::Sender<()>>);
+type Request = (Within, mpsc::Sender<mpsc::Sender<()>>);
 
 thread_local! {
-    static ORDER: RefCell<Option<Order>> = const { RefCell::new(None) };
+    static REQUEST: RefCell<Option<Request>> = const { RefCell::new(None) };
 }
 
-/// Pauses this thread if it has the order to do so `here`.
+/// Pauses this thread if it was asked to `here`.
 fn pass(here: Within) {
-    let order = ORDER.with_borrow_mut(|order| order.take_if(|(within, _)| *within == here));
-    if let Some((_, tell)) = order {
+    let request = REQUEST.with_borrow_mut(|request| request.take_if(|(within, _)| *within == here));
+    if let Some((_, tell)) = request {
         let (go_on, paused) = mpsc::channel();
         tell.send(go_on).expect("the runtime waits");
         let _dropped = paused.recv();
@@ -91,7 +91,7 @@ impl Pause {
             let ((tell, told), runtime) = (mpsc::channel(), Handle::current());
             let thread = thread::spawn(move || {
                 let _paused_time = runtime.enter();
-                ORDER.set(Some((within, tell)));
+                REQUEST.set(Some((within, tell)));
                 work();
             });
             if let Ok(_until_dropped) = told.recv()
@@ -115,7 +115,7 @@ impl Disk for PausingDisk {
         let file = self.0.open(path)?;
         let is_new = path.extension().is_some_and(|it| it == "tmp");
         Ok(match is_new && path.starts_with("/data/node/snapshots") {
-            true => Arc::new(SnapshotFile(file)),
+            true => Arc::new(PausingFile(file)),
             false => file,
         })
     }
@@ -158,9 +158,9 @@ impl Disk for PausingDisk {
 }
 
 #[derive(Debug)]
-struct SnapshotFile(Arc<dyn DiskFile>);
+struct PausingFile(Arc<dyn DiskFile>);
 
-impl DiskFile for SnapshotFile {
+impl DiskFile for PausingFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         pass(Within::Installing);
         self.0.read_at(buffer, offset)
