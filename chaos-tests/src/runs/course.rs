@@ -254,13 +254,15 @@ impl Course {
     }
 }
 
-/// Says how often each replica was short of room, since a good run leaves no logs that would show it.
+/// Says how often each replica was short of room, and how often full, since a good run leaves no logs that would show it.
 async fn tell_shortages(field: &Field) {
     let mut told = Vec::new();
     for node in field.world.replicas() {
         let times = node.metrics().await.map_or("unknown".to_owned(), |page| {
-            let times = probe::metric(&page, "halley_replica_disk_shortages_total");
-            times.unwrap_or(0.0).to_string()
+            let times = |name| probe::metric(&page, name).unwrap_or(0.0);
+            let short = times("halley_replica_disk_shortages_total");
+            let full = times("halley_replica_disk_became_full_total");
+            format!("{short} (full {full})")
         });
         told.push(format!("{} {times}", node.name()));
     }

@@ -186,6 +186,8 @@ pub(crate) const TABLE: &[(&str, &[Metric])] = &[
             "Times that the disk became short of room or full, if only for a moment"
         "halley_replica_disk_full" Gauge ""
             "1 while the disk is too full to take publishes"
+        "halley_replica_disk_became_full_total" Counter ""
+            "Times that the disk became too full to take publishes, if only for a moment"
         "halley_replica_disk_hangs" Gauge ""
             "1 while a write of the log has not ended for 5 s"
         "halley_replica_too_slow" Gauge ""
@@ -254,7 +256,7 @@ Alerts, for every node:
 | --- | --- |
 | `halley_raft_has_leader == 0` for a minute | nothing is stored in that group; `halley cluster status` says who is missing |
 | `halley_members_heard < halley_members` for five minutes | one more loss may take the majority |
-| `halley_replica_disk_full == 1`, or little of `halley_disk_free_bytes` and `halley_disk_free_inodes` | the node takes no publishes, or soon will not |
+| `halley_replica_disk_full == 1`, `halley_replica_disk_became_full_total` rises, or little of `halley_disk_free_bytes` and `halley_disk_free_inodes` | the node takes no publishes, took none for a while, or soon will not |
 | `halley_replica_disk_short_of_room == 1`, or `halley_replica_disk_shortages_total` rises | the disk is [too small](disks.md#full): the node gives up the older snapshots that would stand in for damaged ones |
 | `halley_replica_disk_hangs == 1` | the node stores nothing, and [may end](disks.md#hung) |
 | `halley_replica_too_slow == 1` for a minute | the node [does not keep up](disks.md#slow): its subscribers get events late |

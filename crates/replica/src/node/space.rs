@@ -143,6 +143,7 @@ impl Node {
             return self.notice("disk", "");
         };
         if !was_full {
+            metrics::counter!("halley_replica_disk_became_full_total").increment(1);
             tracing::warn!("{scarce}: proposals have stopped, and leaderships are handed over");
         }
         // Its figures change all the time.

@@ -70,16 +70,24 @@ fn disk_metric(recorder: &PrometheusRecorder, name: &str) -> Option<u64> {
 async fn a_shortage_is_shown_while_it_lasts_and_counted_once() {
     let recorder = PrometheusBuilder::new().build_recorder();
     let _recording = metrics::set_default_local_recorder(&recorder);
-    let names = ["short_of_room", "full", "shortages_total"];
+    let names = [
+        "short_of_room",
+        "full",
+        "shortages_total",
+        "became_full_total",
+    ];
     let shown = || names.map(|name| disk_metric(&recorder, name).unwrap_or(0));
     let cluster = with_five_megabytes().await;
     let disk = &cluster.places[0].disk;
-    assert_eq!((notices(&cluster, 0).await, shown()), (vec![], [0, 0, 0]));
+    assert_eq!(
+        (notices(&cluster, 0).await, shown()),
+        (vec![], [0, 0, 0, 0])
+    );
 
     disk.fill(11 * MB);
     let said = notices(&cluster, 0).await.concat();
     assert!(said.contains(SHORT), "{said}");
-    assert_eq!(shown(), [1, 0, 1]);
+    assert_eq!(shown(), [1, 0, 1, 0]);
     let figures = said.split(' ').filter_map(|word| word.parse().ok());
     let [free, needed] = figures.collect::<Vec<u64>>()[..] else {
         panic!("two figures: {said}");
@@ -91,13 +99,19 @@ async fn a_shortage_is_shown_while_it_lasts_and_counted_once() {
     disk.fill(MB);
     let said = notices(&cluster, 0).await.concat();
     assert!(said.contains("is full") && !said.contains(SHORT), "{said}");
-    assert_eq!(shown(), [1, 1, 1]);
+    assert_eq!(shown(), [1, 1, 1, 1]);
 
     disk.set_capacity(1_000 * MB);
-    assert_eq!((notices(&cluster, 0).await, shown()), (vec![], [0, 0, 1]));
+    assert_eq!(
+        (notices(&cluster, 0).await, shown()),
+        (vec![], [0, 0, 1, 1])
+    );
     disk.fill(11 * MB);
     assert_eq!(notices(&cluster, 0).await.len(), 1);
-    assert_eq!(shown(), [1, 0, 2]);
+    assert_eq!(shown(), [1, 0, 2, 1]);
+    disk.fill(MB);
+    assert_eq!(notices(&cluster, 0).await.len(), 1);
+    assert_eq!(shown(), [1, 1, 2, 2]);
 }
 
 #[tokio::test(start_paused = true)]
