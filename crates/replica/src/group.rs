@@ -52,7 +52,7 @@ use crate::{
 };
 
 use leadership::{Heard, Leadership};
-pub(crate) use upkeep::Standing;
+pub(crate) use upkeep::{OldFiles, Standing};
 
 type OwnRaft = Raft<Types, GroupState>;
 

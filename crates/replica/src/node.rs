@@ -12,6 +12,7 @@ mod copying;
 mod current;
 mod describe;
 mod dropping;
+mod due_snapshots;
 mod early_snapshots;
 mod finding;
 mod forgetting;

@@ -52,6 +52,17 @@ pub(crate) struct Told {
     pub(crate) applied: u64,
 }
 
+/// How the old files of the log that a group keeps can go.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OldFiles {
+    /// Behind a purge that was asked for, or a snapshot that is under way.
+    Going,
+    /// Only behind one more snapshot.
+    NeedSnapshot,
+    /// The same, but nothing came since the newest one.
+    NothingNew,
+}
+
 impl Group {
     /// Who is in the group.
     pub(crate) fn standing(&self) -> Standing {
@@ -211,10 +222,9 @@ impl Group {
         *before = applied.map_or(0, |applied| applied.index);
     }
 
-    /// Snapshots and purges what is due: a group by its own log, so that a trickle never forces a large one.
-    /// A snapshot is due within `due_bytes` of the group's own log, and never where there is no room for one. Where room is
-    /// `scarce`, nothing is kept for the case that the newest one is damaged. `asked` is for [`Group::purge`].
-    pub(crate) async fn keep_log(&self, due_bytes: Option<u64>, scarce: bool, asked: &mut u64) {
+    /// Purges what its snapshots allow. Where room is `scarce`, nothing is kept for the case that the newest one is damaged. `asked` is
+    /// for [`Group::purge`].
+    pub(crate) async fn purge_behind_snapshot(&self, scarce: bool, asked: &mut u64) {
         let (snapshot, purged, applied) = self.places();
         let state = self.ground.wal.state(self.id);
         if let Some(snapshot) = snapshot
@@ -229,14 +239,18 @@ impl Group {
             // It may be put off for long: snapshots go on.
             self.purge(upto, scarce, asked).await;
         }
-        let due = due_bytes.is_some_and(|due| self.snapshot_overdue(due) > 0);
+    }
+
+    /// Whether a snapshot is due and not under way: within `interval` bytes of the group's own log, so that a trickle never forces a large one.
+    pub(crate) fn needs_snapshot(&self, interval: u64) -> bool {
+        let is_under_way = self.snapshot_room.is_in_use();
+        let (snapshot, _, applied) = self.places();
+        let due = self.snapshot_overdue(interval) > 0;
         let newer = applied.map(|id| id.index) > snapshot.map(|id| id.index);
         // A follower that needs it may be needed for the majority, without which no other one becomes due.
         let newest = self.ground.snapshots.newest(self.id);
         let is_unreadable = newest.is_some_and(|newest| newest.is_unreadable());
-        if (due && newer) || (is_unreadable && due_bytes.is_some()) {
-            self.begin_snapshot().await;
-        }
+        ((due && newer) || is_unreadable) && !is_under_way
     }
 
     /// Has a snapshot written, unless one is under way.
@@ -290,9 +304,10 @@ impl Group {
         }
     }
 
-    /// Lets go of what keeps old files of the log: entries that only followers that lag would read, then those behind
-    /// one more snapshot. False where nothing came since the newest one.
-    pub(crate) async fn let_files_go(&self, asked: &mut u64) -> bool {
+    /// Lets go of what keeps old files of the log: entries that only followers that lag would read. The others need
+    /// one more snapshot.
+    pub(crate) async fn let_files_go(&self, asked: &mut u64) -> OldFiles {
+        let is_under_way = self.snapshot_room.is_in_use();
         let (snapshot, purged, applied) = self.places();
         let index = |id: Option<LogId>| id.map(|id| id.index);
         if let Some(older) = self.ground.snapshots.older(self.id)
@@ -301,14 +316,14 @@ impl Group {
             self.purge(older, false, asked).await;
             // Another snapshot helps only where this was put off while this node led: Raft comes back to it then.
             if self.leads() || self.is_purged(older).await {
-                return true;
+                return OldFiles::Going;
             }
         }
-        if index(applied) <= index(snapshot) {
-            return false;
+        match index(applied) > index(snapshot) {
+            true if is_under_way => OldFiles::Going,
+            true => OldFiles::NeedSnapshot,
+            false => OldFiles::NothingNew,
         }
-        self.begin_snapshot().await;
-        true
     }
 
     /// Lets go of everything that the newest snapshot holds.

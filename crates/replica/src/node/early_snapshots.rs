@@ -4,8 +4,15 @@
 
 use std::{cmp::Reverse, sync::Arc};
 
+use halley_store::GroupId;
+
 use super::{Node, held};
-use crate::{group::Group, limits, room::Fill, shard::Shard};
+use crate::{
+    group::Group,
+    limits,
+    room::{Fill, Seen},
+    shard::Shard,
+};
 
 /// The bytes of a shard's newest snapshot, and about those of its next.
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +40,19 @@ fn needed(shards: &[Sizes]) -> u64 {
     // A leader may tell any size.
     let growths = shards.iter().map(|it| it.growth());
     growths.fold(for_a_while.unwrap_or(0), u64::saturating_add)
+}
+
+/// The bytes of a disk that snapshots may take, and of those that are under way.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SnapshotSpace {
+    /// As it was before they began, since they are counted whole. What they book may be a generous estimate.
+    pub(super) free: u64,
+    /// What they must leave of that, or the disk is short of room.
+    pub(super) margin: u64,
+    /// The node's own.
+    pub(super) writing: u64,
+    /// Those from leaders.
+    pub(super) arriving: u64,
 }
 
 /// A shard's log.
@@ -73,19 +93,32 @@ impl Node {
         }
     }
 
+    pub(super) fn snapshot_space(&self, seen: Seen) -> SnapshotSpace {
+        let for_log = limits::EARLY_SNAPSHOT_SEGMENTS * self.config.keeping.segment_bytes;
+        let mut space = SnapshotSpace {
+            free: seen.free,
+            margin: seen.full_bytes + for_log.max(seen.full_bytes / 2),
+            writing: 0,
+            arriving: 0,
+        };
+        for room in self.shards().iter().map(|it| &it.group.snapshot_room) {
+            space.free = space.free.saturating_add(room.written() + room.received());
+            space.writing += room.writing();
+            // A leader may tell any size.
+            space.arriving = space.arriving.saturating_add(room.arriving());
+        }
+        space
+    }
+
     /// Whether the shards' next snapshots, their own or their leaders', would fill the disk, or one that is due has found no room.
     /// It `was` so at the last look.
     pub(super) fn is_short_of_room(&self, was: bool) -> bool {
         let seen = *held(&self.disk_seen);
-        let (mut sizes, mut free, mut at_once) = (Vec::new(), seen.free, 0_u64);
-        let (mut waits, mut under_way) = (false, false);
+        let space = self.snapshot_space(seen);
+        let (mut sizes, mut waits, mut under_way) = (Vec::new(), false, false);
         for shard in self.shards() {
             let (own, room) = (self.snapshot_sizes(shard), &shard.group.snapshot_room);
-            // As it was before they began, since they are counted whole. What they book may be a generous estimate.
-            free = free.saturating_add(room.written() + room.received());
             under_way |= room.is_in_use();
-            // Those that have begun do not wait for each other.
-            at_once = at_once.saturating_add(room.arriving().saturating_add(room.writing()));
             // Once none is due, no other try says that there is room again.
             let is_due = || {
                 shard
@@ -97,9 +130,10 @@ impl Node {
             let next = own.next.max(self.bytes_of_leaders_snapshot(&shard.group));
             sizes.push(Sizes { next, ..own });
         }
-        let for_log = limits::EARLY_SNAPSHOT_SEGMENTS * self.config.keeping.segment_bytes;
-        let margin = seen.full_bytes + for_log.max(seen.full_bytes / 2);
-        let needed = margin.saturating_add(needed(&sizes).max(at_once));
+        // Those that have begun do not wait for each other.
+        let at_once = space.writing.saturating_add(space.arriving);
+        let needed = space.margin.saturating_add(needed(&sizes).max(at_once));
+        let free = space.free;
         let is_short = waits || free < needed || (was && under_way);
         // A full disk has its own notice.
         let notice = (is_short && seen.scarce.is_none()).then(|| {
@@ -138,15 +172,19 @@ impl Node {
         logs.into_iter().unzip()
     }
 
-    /// Begins one snapshot before it is due, if that leads to more room; whether it did.
-    pub(super) async fn snapshot_early(&self) -> bool {
+    /// The shard whose snapshot leads to more room if it is begun before it is due. None beside one that is under way, or `due` and
+    /// may find room.
+    pub(super) fn early_snapshot(&self, due: &[GroupId]) -> Option<&Arc<Group>> {
         let seen = *held(&self.disk_seen);
-        let is_busy = |shard: &Arc<Shard>| shard.group.snapshot_room.is_in_use();
+        let is_busy = |shard: &Arc<Shard>| {
+            let room = &shard.group.snapshot_room;
+            room.is_in_use() || (due.contains(&shard.group.id()) && !room.is_awaited())
+        };
         if !seen.takes_new_files()
             || self.ground.bookings.bytes() > 0
             || self.shards().iter().any(is_busy)
         {
-            return false;
+            return None;
         }
         let segment = self.config.keeping.segment_bytes;
         let for_leaders_entries = if seen.fill == Fill::Brim { 0 } else { segment };
@@ -155,12 +193,7 @@ impl Node {
             self.log_may_take(0, needed)
         };
         let (groups, logs) = self.logs_to_shorten(fits);
-        if !frees_files(&logs, segment, fits) {
-            return false;
-        }
-        groups[0].begin_snapshot().await;
-        // One that found no room may be pausing, and must not hold up copies.
-        !groups[0].snapshot_room.is_awaited()
+        frees_files(&logs, segment, fits).then(|| groups[0])
     }
 }
 

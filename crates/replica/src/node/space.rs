@@ -14,9 +14,9 @@ use halley_log::LogError;
 use halley_shard::Command;
 use halley_store::GroupId;
 
-use super::{Node, begin::META, copying::Copying, held};
+use super::{Node, begin::META, copying::Copying, due_snapshots::Turns, held};
 use crate::{
-    group::Group,
+    group::{Group, OldFiles},
     limits,
     meta::MetaCommand,
     raft::machine::away,
@@ -34,6 +34,7 @@ pub(super) struct Asked {
     /// Whose old files were looked after last.
     last: Option<GroupId>,
     copying: Copying,
+    snapshots: Turns,
     /// Frees older snapshots, which takes long where they are large.
     removing: Option<Task>,
     /// Whether the disk was short of room for the next snapshots.
@@ -42,11 +43,9 @@ pub(super) struct Asked {
     was_scarce: bool,
 }
 
-impl Asked {
-    /// When it is a group's turn: behind whoever had the last one.
-    fn turn(&self, group: GroupId) -> (bool, GroupId) {
-        (self.last >= Some(group), group)
-    }
+/// When it is a group's turn: behind whoever had the `last` one.
+pub(super) fn turn(last: Option<GroupId>, group: GroupId) -> (bool, GroupId) {
+    (last >= Some(group), group)
 }
 
 impl Node {
@@ -231,7 +230,8 @@ impl Node {
         };
         // Only behind a snapshot that is whole can the log be cut.
         let late = self.groups().iter().any(is_late);
-        self.ground.snapshots.hurry(scarce || late);
+        let is_urgent = scarce || late || asked.snapshots.one_waits;
+        self.ground.snapshots.hurry(is_urgent);
         if scarce && asked.removing.as_ref().is_none_or(Task::is_finished) {
             asked.removing = self.remove_useless_snapshots();
         }
@@ -239,24 +239,27 @@ impl Node {
         if self.ground.brim.load(Ordering::Acquire) && !self.log_may_take(0, 0) {
             return;
         }
-        for shard in self.shards() {
-            let id = shard.group.id();
-            let asked = asked.upto.entry(id).or_default();
-            let due = self.own_snapshot_fits(&shard.group);
-            shard.group.keep_log(due, scarce, asked).await;
-        }
-        if let Some(meta) = self.meta() {
-            let asked = asked.upto.entry(META).or_default();
-            let due = self.own_snapshot_fits(&meta.group);
-            meta.group.keep_log(due, scarce, asked).await;
+        let mut due = Vec::new();
+        for group in self.groups() {
+            let asked = asked.upto.entry(group.id()).or_default();
+            group.purge_behind_snapshot(scarce, asked).await;
+            let interval = self.own_snapshot_fits(&group);
+            if interval.is_some_and(|interval| group.needs_snapshot(interval)) {
+                due.push(group.id());
+            }
         }
         // Under a quota nobody knows how many bytes there are for copies.
         let lacks_bytes = (short_of_room && !full) || held(&self.disk_seen).lacks_bytes();
-        if asked.copying.is_under_way() || (lacks_bytes && self.snapshot_early().await) {
-            return;
+        if !asked.copying.is_under_way() {
+            let early = lacks_bytes.then(|| self.early_snapshot(&due)).flatten();
+            due.extend(early.map(|group| group.id()));
+            // One that found no room may be pausing, and must not hold up copies.
+            if early.is_none_or(|group| group.snapshot_room.is_awaited()) {
+                // On a full disk, too: leaders go on sending entries, and one old entry keeps every file behind it.
+                due.extend(self.let_old_files_go(full, lacks_bytes, asked).await);
+            }
         }
-        // On a full disk, too: leaders go on sending entries, and one old entry keeps every file behind it.
-        self.let_old_files_go(full, lacks_bytes, asked).await;
+        self.begin_snapshots(&due, &mut asked.snapshots).await;
     }
 
     /// Begins to remove the older snapshots to which their logs no longer reach back: no start can use them.
@@ -305,10 +308,15 @@ impl Node {
         kept_anyway.max(1 + 2 * copies / self.config.keeping.segment_bytes.max(1))
     }
 
-    /// Has the entries that keep old files of the log copied, or replaced by snapshots.
-    async fn let_old_files_go(&self, full: bool, lacks_bytes: bool, asked: &mut Asked) {
-        let (mut groups, mut to_copy) = (self.groups(), Vec::new());
-        groups.sort_by_key(|group| asked.turn(group.id()));
+    /// Has the entries that keep old files of the log copied or purged; the groups that need a snapshot for that.
+    async fn let_old_files_go(
+        &self,
+        full: bool,
+        lacks_bytes: bool,
+        asked: &mut Asked,
+    ) -> Vec<GroupId> {
+        let (mut groups, mut to_copy, mut to_snapshot) = (self.groups(), Vec::new(), Vec::new());
+        groups.sort_by_key(|group| turn(asked.last, group.id()));
         for group in groups {
             let state = self.ground.wal.state(group.id());
             // Its own log alone may be as long as makes a snapshot due.
@@ -337,8 +345,12 @@ impl Node {
                 if self.log_may_take(state.copy_bytes(), self.ground.bookings.bytes()) {
                     to_copy.push(group.id());
                 }
-            } else if self.own_snapshot_fits(&group).is_some() && !group.let_files_go(asked).await {
-                self.move_on(&group, asked).await;
+            } else if self.own_snapshot_fits(&group).is_some() {
+                match group.let_files_go(asked).await {
+                    OldFiles::Going => {}
+                    OldFiles::NeedSnapshot => to_snapshot.push(group.id()),
+                    OldFiles::NothingNew => self.move_on(&group, asked).await,
+                }
             }
             if full || lacks_bytes {
                 // What it takes is seen before the next one takes more.
@@ -346,6 +358,7 @@ impl Node {
             }
         }
         asked.copying.begin(to_copy, &self.ground);
+        to_snapshot
     }
 
     /// A group to which nothing happens any more keeps old files: with one entry more it can be snapshotted again. Where
@@ -373,12 +386,12 @@ mod tests {
 
     #[test]
     fn each_group_has_its_turn() {
-        let mut asked = Asked::default();
+        let mut last = None;
         let mut groups = [0, 1, 2].map(GroupId);
         for expected in [0, 1, 2, 0, 1].map(GroupId) {
-            groups.sort_by_key(|group| asked.turn(*group));
+            groups.sort_by_key(|group| turn(last, *group));
             assert_eq!(groups[0], expected);
-            asked.last = Some(groups[0]);
+            last = Some(groups[0]);
         }
     }
 }

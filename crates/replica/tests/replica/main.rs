@@ -6,6 +6,7 @@ mod cluster;
 mod conformance;
 mod contacts;
 mod disks;
+mod due_snapshots;
 mod failover;
 mod first_leader;
 mod forming;

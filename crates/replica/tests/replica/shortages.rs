@@ -30,14 +30,14 @@ async fn with_five_megabytes() -> Cluster {
 }
 
 /// Takes so much of a disk that a tenth of it is over 10 MB, however little is free.
-fn write_for_others(disk: &MemoryDisk) {
+pub(crate) fn write_for_others(disk: &MemoryDisk) {
     let others = disk.open("/others".as_ref()).expect("it can be made");
     let written = others.write_at(&vec![0; 100_000_000], 0);
     written.expect("there is room");
 }
 
 /// Publishes so many events of 50 KB to each shard at a replica; all must be stored.
-async fn publish(cluster: &Cluster, at: usize, events: usize) {
+pub(crate) async fn publish(cluster: &Cluster, at: usize, events: usize) {
     let channels = cluster.channel_of_each_shard();
     for _ in 0..events {
         for channel in &channels {
@@ -59,7 +59,7 @@ async fn notices(cluster: &Cluster, index: usize) -> Vec<String> {
 }
 
 /// The value of `halley_replica_disk_` and this `name`, if it was ever set.
-fn disk_metric(recorder: &PrometheusRecorder, name: &str) -> Option<u64> {
+pub(crate) fn disk_metric(recorder: &PrometheusRecorder, name: &str) -> Option<u64> {
     let page = recorder.handle().render();
     let name = format!("halley_replica_disk_{name} ");
     let value = page.lines().find_map(|line| line.strip_prefix(&name));

@@ -194,7 +194,8 @@ impl Cluster {
         };
         let ended = Arc::clone(&place.ended);
         let fatal = Arc::new(move |why: String| ended.lock().expect("a list").push(why));
-        let disk = Arc::new(pause::PausingDisk(Arc::clone(&place.disk)));
+        let disk = pause::PausingDisk(Arc::clone(&place.disk), place.hang.pause.clone());
+        let disk = Arc::new(disk);
         let clock = Ahead {
             clock: SystemClock::new(),
             ms: Arc::clone(&place.ahead_ms),

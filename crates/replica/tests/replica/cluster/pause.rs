@@ -6,7 +6,11 @@ use std::{
     cell::RefCell,
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, mpsc},
+    sync::{
+        Arc, Mutex, MutexGuard,
+        atomic::{AtomicU64, Ordering},
+        mpsc,
+    },
     thread,
 };
 
@@ -47,6 +51,7 @@ fn pass(here: Within) {
 pub(crate) struct Pause {
     state: Arc<Mutex<State>>,
     go_on: Arc<Notify>,
+    unhurried_syncs: Arc<AtomicU64>,
 }
 
 #[derive(Debug, Default)]
@@ -80,6 +85,11 @@ impl Pause {
         self.state().paused
     }
 
+    /// How often a snapshot has left the disk to others.
+    pub(crate) fn unhurried_syncs(&self) -> u64 {
+        self.unhurried_syncs.load(Ordering::Relaxed)
+    }
+
     /// Does `work`, which pauses if it gets to `within`.
     pub(super) fn run(
         &self,
@@ -108,14 +118,14 @@ impl Pause {
 
 /// A disk whose snapshots can pause.
 #[derive(Debug)]
-pub(super) struct PausingDisk(pub(super) Arc<MemoryDisk>);
+pub(super) struct PausingDisk(pub(super) Arc<MemoryDisk>, pub(super) Pause);
 
 impl Disk for PausingDisk {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         let file = self.0.open(path)?;
         let is_new = path.extension().is_some_and(|it| it == "tmp");
         Ok(match is_new && path.starts_with("/data/node/snapshots") {
-            true => Arc::new(PausingFile(file)),
+            true => Arc::new(PausingFile(file, self.1.clone())),
             false => file,
         })
     }
@@ -158,7 +168,7 @@ impl Disk for PausingDisk {
 }
 
 #[derive(Debug)]
-struct PausingFile(Arc<dyn DiskFile>);
+struct PausingFile(Arc<dyn DiskFile>, Pause);
 
 impl DiskFile for PausingFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
@@ -176,6 +186,11 @@ impl DiskFile for PausingFile {
 
     fn sync_data(&self) -> io::Result<()> {
         self.0.sync_data()
+    }
+
+    fn sync_unhurried(&self) -> io::Result<()> {
+        self.1.unhurried_syncs.fetch_add(1, Ordering::Relaxed);
+        self.0.sync_unhurried()
     }
 
     fn uncache(&self) {
