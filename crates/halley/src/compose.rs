@@ -286,6 +286,9 @@ impl Node {
             }
             None => remote(settings, client, env)?,
         };
+        if let OwnLog::Replica(replica, _) = &log {
+            replica.allow_open_files(shares.for_disk() as u64);
+        }
         view.opened(log.seam(), log.checked());
         let peer = match bound.peer {
             Some(listener) => Some(peer(listener, &log, mutual, shares, env)?),

@@ -21,6 +21,7 @@ mod hints;
 mod hung_disk;
 mod keeper;
 mod levels;
+mod log_length;
 mod members;
 mod old_disk;
 mod pace;
@@ -127,6 +128,8 @@ pub(crate) struct Node {
     asking: Mutex<BTreeMap<NodeId, Duration>>,
     /// What a new cluster begins with, beside its settings.
     first_shares: OnceLock<Shares>,
+    /// Descriptors that its log and snapshots may have.
+    files_max: OnceLock<u64>,
     /// What waits for what, for people, by its cause.
     notices: Mutex<BTreeMap<&'static str, String>>,
     /// When the log last said again what a cluster waits for that has not begun.
@@ -231,6 +234,7 @@ impl Node {
             refused: Mutex::default(),
             asking: Mutex::default(),
             first_shares: OnceLock::new(),
+            files_max: OnceLock::new(),
             notices: Mutex::default(),
             forming_said: Mutex::default(),
             tasks: Mutex::default(),
@@ -261,6 +265,10 @@ impl Node {
     /// What a new cluster begins with, beside its settings.
     pub(crate) fn share_at_first(&self, shares: Shares) {
         let _told_once = self.first_shares.set(shares);
+    }
+
+    pub(crate) fn allow_open_files(&self, files: u64) {
+        let _told_once = self.files_max.set(files);
     }
 
     pub(crate) fn me(&self) -> NodeId {

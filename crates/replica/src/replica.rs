@@ -76,6 +76,12 @@ impl Replica {
         self.node.share_at_first(shares);
     }
 
+    /// How many files its log and snapshots may have open. Only a node that is told so keeps a longer log for several shards than
+    /// for the largest alone, which saves snapshots.
+    pub fn allow_open_files(&self, files: u64) {
+        self.node.allow_open_files(files);
+    }
+
     /// Whether it belongs to a cluster, which may not be there yet.
     #[must_use]
     pub fn is_member(&self) -> bool {

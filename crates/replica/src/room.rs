@@ -260,8 +260,7 @@ impl DataRoom {
         }
         self.is_ample = seen.fill == Fill::Free
             && seen.free >= threshold(self.bounds, space.total) + CALM_FREE_BYTES
-            && seen.inodes.is_none_or(|free| free >= INODES_AMPLE)
-            && !self.has_quota
+            && seen.only_bytes_count
             && self.ballast >= wanted;
         Ok(seen)
     }
@@ -285,6 +284,9 @@ impl DataRoom {
             full_bytes: least,
             brim_bytes: brim(least).saturating_sub(self.ballast),
             inodes: inodes.map(|inodes| inodes.available),
+            only_bytes_count: !self.has_quota
+                && self.quota == Quota::Enough
+                && inodes.is_none_or(|inodes| inodes.available >= INODES_AMPLE),
             ..Seen::default()
         };
         let needed = if was_full { again } else { least };

@@ -109,6 +109,7 @@ impl Node {
             Err(error) => {
                 // The log frees what it takes, so the last limit would stop a node that has room.
                 renew(u64::MAX);
+                held(&self.disk_seen).only_bytes_count = false;
                 if !was_full {
                     held(&self.disk_seen).free = u64::MAX;
                 }
@@ -317,6 +318,7 @@ impl Node {
     ) -> Vec<GroupId> {
         let (mut groups, mut to_copy, mut to_snapshot) = (self.groups(), Vec::new(), Vec::new());
         groups.sort_by_key(|group| turn(asked.last, group.id()));
+        let of_all_shards = self.segments_of_all_shards();
         for group in groups {
             let state = self.ground.wal.state(group.id());
             // Its own log alone may be as long as makes a snapshot due.
@@ -324,12 +326,11 @@ impl Node {
                 true => self.due_by_events(group.id()),
                 false => self.snapshot_due(group.id()),
             };
-            let own = due / self.config.keeping.segment_bytes.max(1);
             let is_short = state.bytes <= limits::COPY_FORWARD_BYTES_MAX;
-            let most = match lacks_bytes && is_short {
-                true => self.segments_of_a_short_log(),
-                // Twice, since the log reaches back over two snapshots.
-                false => 2 * (limits::PINNED_SEGMENTS_MAX + own),
+            let most = match is_short {
+                true if lacks_bytes => self.segments_of_a_short_log(),
+                true => self.segments_for(due),
+                false => self.segments_for(due).max(of_all_shards),
             };
             if state.segments <= most {
                 asked.copying.forget(group.id());

@@ -24,6 +24,8 @@ pub(crate) struct Seen {
     pub(crate) by_inodes: Fill,
     /// What a quota alone asks for. Unless that is `Free`, nobody knows how much of `free` is there.
     pub(crate) by_quota: Fill,
+    /// Whether all of `free` can be used: there is no sign of a quota, and inodes are ample.
+    pub(crate) only_bytes_count: bool,
 }
 
 impl Seen {

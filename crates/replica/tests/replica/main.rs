@@ -12,6 +12,7 @@ mod first_leader;
 mod forming;
 mod full_disks;
 mod lines;
+mod log_length;
 mod messages;
 mod old_entries;
 mod own_publishes;

@@ -1,0 +1,37 @@
+//! How many files of the log a group may keep before it is purged or snapshotted for their sake.
+//!
+//! All groups share the files. Among four equally busy shards, each has a quarter of them: held to the length of one shard's log, each would
+//! write its whole state for a quarter as many bytes of events.
+//!
+//! Invariant: the log is longer than the rule for a disk's size says only where room and descriptors are known to be there.
+
+use super::{Node, held};
+use crate::limits;
+
+/// Snapshots of one group that can be open at once: two are kept while the next is written.
+const SNAPSHOTS_OF_A_GROUP: u64 = 3;
+
+impl Node {
+    /// Segments of a log that has a snapshot every `interval` bytes. Twice, since it reaches back over two snapshots.
+    pub(super) fn segments_for(&self, interval: u64) -> u64 {
+        2 * (limits::PINNED_SEGMENTS_MAX + interval / self.config.keeping.segment_bytes.max(1))
+    }
+
+    /// Segments in which every shard can wait for its snapshots to be due, as far as there are descriptors for them; 0 unless the disk has
+    /// room to spare. Once that ends, all snapshots that shorten the log again must still fit.
+    pub(super) fn segments_of_all_shards(&self) -> u64 {
+        let shards = self.shards().iter();
+        let states = shards.map(|it| it.source.with(|feed| feed.shard().estimated_bytes()));
+        let states: u64 = states.sum();
+        let seen = *held(&self.disk_seen);
+        let space = self.snapshot_space(seen);
+        let needed = space.margin + SNAPSHOTS_OF_A_GROUP * states;
+        if !seen.only_bytes_count || space.free.saturating_sub(space.arriving) < needed {
+            return 0;
+        }
+        let files = self.files_max.get().copied().unwrap_or(0);
+        let snapshots = SNAPSHOTS_OF_A_GROUP * self.groups().len() as u64;
+        self.segments_for(states)
+            .min(files.saturating_sub(snapshots))
+    }
+}

@@ -1,0 +1,88 @@
+//! How long the log that several busy shards share becomes, and how often they write snapshots for that.
+
+use halley_env::MemoryDisk;
+use metrics_exporter_prometheus::PrometheusBuilder;
+
+use crate::{
+    cluster::Cluster,
+    shortages::{disk_metric, publish, write_for_others},
+    small_disks::on_disks_of,
+};
+
+const MB: u64 = 1_000_000;
+/// Events of each shard: four times what it holds.
+const EVENTS: usize = 400;
+/// Segments of a log that is twice what all four shards hold, 8 more, and those that are made ready or begun between two looks.
+const LONG: usize = 170;
+/// The same where each shard's own is cut once it has 4 MiB, and so cannot be copied.
+const SHORT: usize = 85;
+
+/// A lone replica of four shards with 5 MB each, which may have so many `files` open. Its disk is full below 10 MB.
+async fn four_shards(files: u64, change: impl FnOnce(&MemoryDisk)) -> Cluster {
+    let cluster = on_disks_of(1_000 * MB, 1, |cluster| {
+        (cluster.shards, cluster.disk.free_min) = (4, 10 * MB);
+        cluster.settings.retention.events_max = 100;
+        cluster.settings.retention.bytes_max = 20 * MB;
+    });
+    let cluster = cluster.await;
+    write_for_others(&cluster.places[0].disk);
+    change(&cluster.places[0].disk);
+    cluster.replica(0).allow_open_files(files);
+    publish(&cluster, 0, 200).await;
+    cluster
+}
+
+/// Publishes [`EVENTS`]; how many snapshots the first shard writes meanwhile, and the most segments that the log has.
+async fn snapshots_and_segments(cluster: &Cluster) -> (usize, usize) {
+    let (mut newest, mut snapshots, mut segments) = (cluster.snapshots(0).pop(), 0, 0);
+    for _ in 0..EVENTS {
+        publish(cluster, 0, 1).await;
+        let before = std::mem::replace(&mut newest, cluster.snapshots(0).pop());
+        snapshots += usize::from(before != newest);
+        segments = cluster.files(0, "/data/node/log/").len().max(segments);
+    }
+    cluster.assert_nobody_ended();
+    (snapshots, segments)
+}
+
+#[tokio::test(start_paused = true)]
+async fn busy_shards_write_no_more_bytes_of_snapshots_than_of_events() {
+    let cluster = four_shards(1_000, MemoryDisk::rule_out_quota).await;
+    let (snapshots, segments) = snapshots_and_segments(&cluster).await;
+    assert!((3..=4).contains(&snapshots), "{snapshots}");
+    assert!(segments <= LONG, "{segments}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_log_keeps_to_its_descriptors() {
+    let cluster = four_shards(120, MemoryDisk::rule_out_quota).await;
+    let (_, segments) = snapshots_and_segments(&cluster).await;
+    assert!((100..=120).contains(&segments), "{segments}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_log_stays_short_where_its_room_is_not_known() {
+    let under_quota = four_shards(1_000, |_| {}).await;
+    let unseen = four_shards(1_000, MemoryDisk::rule_out_quota).await;
+    unseen.places[0].disk.hide_space(true);
+    publish(&unseen, 0, 100).await;
+    for cluster in [under_quota, unseen] {
+        let (_, segments) = snapshots_and_segments(&cluster).await;
+        assert!(segments <= SHORT, "{segments}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_longer_log_makes_no_disk_short_of_room() {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let _recording = metrics::set_default_local_recorder(&recorder);
+    // From where the short log just fits to where the long one does.
+    for room in [90, 110, 130, 150] {
+        let cluster = four_shards(1_000, |disk| {
+            disk.rule_out_quota();
+            disk.fill(room * MB);
+        });
+        snapshots_and_segments(&cluster.await).await;
+        assert_eq!(disk_metric(&recorder, "shortages_total"), None, "{room}");
+    }
+}
