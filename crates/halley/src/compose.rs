@@ -88,6 +88,8 @@ pub(crate) enum ComposeError {
 #[derive(Debug)]
 pub(crate) struct Node {
     log: OwnLog,
+    /// Descriptors for a longer log at its start. Connections outlast a lower limit, so they never become more.
+    log_files_max: usize,
     hub: Hub,
     http: HttpServer,
     grpc: GrpcServer,
@@ -112,6 +114,12 @@ enum OwnLog {
 }
 
 impl OwnLog {
+    fn allow_open_files(&self, files: usize) {
+        if let Self::Replica(replica, _) = self {
+            replica.allow_open_files(files as u64);
+        }
+    }
+
     fn seam(&self) -> Arc<dyn ShardLog> {
         match self {
             Self::Replica(log, _) => Arc::clone(log) as _,
@@ -286,9 +294,9 @@ impl Node {
             }
             None => remote(settings, client, env)?,
         };
-        if let OwnLog::Replica(replica, _) = &log {
-            replica.allow_open_files(shares.for_disk() as u64);
-        }
+        let is_longer = settings.replica.as_ref().is_some_and(|own| own.longer_log);
+        let log_files_max = if is_longer { shares.for_disk() } else { 0 };
+        log.allow_open_files(log_files_max);
         view.opened(log.seam(), log.checked());
         let peer = match bound.peer {
             Some(listener) => Some(peer(listener, &log, mutual, shares, env)?),
@@ -320,6 +328,7 @@ impl Node {
         Ok(Self {
             _leaving: log.let_readers_go(&hub, env),
             log,
+            log_files_max,
             hub,
             http,
             grpc,
@@ -342,6 +351,8 @@ impl Node {
     pub(crate) fn read_again(&self, settings: &Settings) {
         let shares = Shares::again(settings);
         self.http.set_connections_max(shares.http);
+        self.log
+            .allow_open_files(shares.for_disk().min(self.log_files_max));
         self.certificates.look_now();
     }
 

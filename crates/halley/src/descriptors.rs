@@ -12,8 +12,6 @@ use crate::settings::Settings;
 const OF_ANY_NODE: usize = 64;
 /// Segments of the log and snapshots of one shard.
 const OF_A_SHARD: usize = 32;
-/// A replica has at least this part of all, since large shards have longer logs.
-const PART_OF_A_REPLICA: usize = 128;
 /// What is opened on the disk finds a descriptor of these, whatever the others are used for.
 const KEPT_BACK: usize = 16;
 /// The least connections of other nodes, where there is room for them.
@@ -44,11 +42,7 @@ impl Shares {
     /// Divides `all` descriptors in a node with this many shards on its disk, whose http listener should serve `wanted`
     /// connections.
     pub(crate) fn of(all: usize, shards: usize, wanted: usize) -> Self {
-        let least = (OF_ANY_NODE + OF_A_SHARD * shards).min(all / 3);
-        let own = match shards {
-            0 => least,
-            _ => least.max(all / PART_OF_A_REPLICA),
-        };
+        let own = (OF_ANY_NODE + OF_A_SHARD * shards).min(all / 3);
         let peer = (all / 64).max(PEERS_MIN).min(all / 8);
         let ops = (all / 32).min(OpsServer::CONNECTIONS_MAX);
         let rest = all - own - peer - ops;
@@ -66,9 +60,10 @@ impl Shares {
         }
     }
 
-    /// Those of its own that are for the log and snapshots.
+    /// How many the log and snapshots may have: their part of the node's own, and all that are nobody's.
     pub(crate) const fn for_disk(&self) -> usize {
-        self.own.saturating_sub(OF_ANY_NODE)
+        let of_listeners = self.peer + self.ops + self.grpc + self.http + self.refusals;
+        (self.all - of_listeners).saturating_sub(OF_ANY_NODE)
     }
 
     /// Asks for as many descriptors as this process can have and divides them; says so in the log.
@@ -166,12 +161,12 @@ mod tests {
     }
 
     #[test]
-    fn the_disk_has_more_of_a_large_limit() {
-        let for_disk = |all, shards| Shares::of(all, shards, 1_000_000).for_disk();
-        assert_eq!(for_disk(128, 4), 0);
-        assert_eq!(for_disk(16_384, 4), 128);
-        assert_eq!(for_disk(65_536, 4), 448);
-        assert_eq!(for_disk(65_536, 0), 0);
+    fn the_disk_has_what_no_listener_wants() {
+        let for_disk = |all, wanted| Shares::of(all, 4, wanted).for_disk();
+        assert_eq!(for_disk(128, 1_000_000), 0);
+        assert_eq!(for_disk(65_536, 1_000_000), 4 * OF_A_SHARD);
+        assert_eq!(for_disk(65_536, 50_000) + 100, for_disk(65_536, 49_900));
+        assert!(for_disk(65_536, HttpConfig::CONNECTIONS_MAX) > 30_000);
     }
 
     #[test]

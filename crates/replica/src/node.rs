@@ -43,7 +43,7 @@ use std::{
     path::PathBuf,
     sync::{
         Arc, Mutex, MutexGuard, OnceLock,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -129,7 +129,7 @@ pub(crate) struct Node {
     /// What a new cluster begins with, beside its settings.
     first_shares: OnceLock<Shares>,
     /// Descriptors that its log and snapshots may have.
-    files_max: OnceLock<u64>,
+    files_max: AtomicU64,
     /// What waits for what, for people, by its cause.
     notices: Mutex<BTreeMap<&'static str, String>>,
     /// When the log last said again what a cluster waits for that has not begun.
@@ -234,7 +234,7 @@ impl Node {
             refused: Mutex::default(),
             asking: Mutex::default(),
             first_shares: OnceLock::new(),
-            files_max: OnceLock::new(),
+            files_max: AtomicU64::new(0),
             notices: Mutex::default(),
             forming_said: Mutex::default(),
             tasks: Mutex::default(),
@@ -268,7 +268,7 @@ impl Node {
     }
 
     pub(crate) fn allow_open_files(&self, files: u64) {
-        let _told_once = self.files_max.set(files);
+        self.files_max.store(files, Ordering::Relaxed);
     }
 
     pub(crate) fn me(&self) -> NodeId {

@@ -7,7 +7,7 @@ use halley_replica::{DiskBounds, Timing};
 use super::{
     Listen, SettingsError,
     layer::Layer,
-    typed::{bounded, integer, invalid, is_host_and_port, list, node_name, text},
+    typed::{bounded, integer, invalid, is_host_and_port, list, node_name, switch, text},
 };
 
 const MEMBERS_MAX: usize = 7;
@@ -33,6 +33,8 @@ pub(crate) struct ReplicaSettings {
     pub(crate) replace_after: Duration,
     /// When a disk is full.
     pub(crate) disk: DiskBounds,
+    /// Whether the log may grow with all shards.
+    pub(crate) longer_log: bool,
 }
 
 /// `host:port` told to others; `None` where the address that is listened on says it.
@@ -79,6 +81,7 @@ pub(super) fn build(
             ballast_max: integer(layer, "disk.ballast_max_bytes"),
             free_min: integer(layer, "disk.free_min_bytes"),
         },
+        longer_log: switch(layer, "disk.longer_log"),
     })
 }
 

@@ -112,6 +112,8 @@ pub(crate) const TABLE: &[Setting] = settings! {
         "Space reserved for when the disk is full: at most this many bytes, and at most 2 % of the disk"
     "disk.free_min_bytes" "HALLEY_DISK_FREE_MIN_BYTES" "disk-free-min-bytes" Integer "1073741824" "BYTES"
         "Below so many free bytes, or 10 % of the disk when that is less, a replica takes no publishes, leads nothing and is not ready, until there is space again"
+    "disk.longer_log" "HALLEY_DISK_LONGER_LOG" "disk-longer-log" Switch "true" "BOOL"
+        "Where the disk has room to spare, let the log of several shards grow to twice what all of them hold, which saves snapshots. Turn it off for a quicker start, or on a volume whose limit the file system does not show"
     "limits.payload_bytes_max" "HALLEY_LIMITS_PAYLOAD_BYTES_MAX" "limits-payload-bytes-max" Integer "65536" "BYTES"
         "Largest payload of an event, 1 to 262144 bytes"
     "limits.body_bytes_max" "HALLEY_LIMITS_BODY_BYTES_MAX" "limits-body-bytes-max" Integer "1048576" "BYTES"

@@ -113,7 +113,7 @@ pub(super) fn integer(layer: &Layer, key: &str) -> u64 {
     }
 }
 
-fn switch(layer: &Layer, key: &str) -> bool {
+pub(super) fn switch(layer: &Layer, key: &str) -> bool {
     match layer.get(key).0 {
         Value::Switch(on) => *on,
         other => unreachable!("{key} is a switch in the table, not {other:?}"),

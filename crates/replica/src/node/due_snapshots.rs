@@ -14,8 +14,8 @@ use crate::shard::Shard;
 pub(super) struct Turns {
     /// Whose snapshot was begun last.
     last: Option<GroupId>,
-    /// Whether one had to wait.
-    pub(super) one_waits: bool,
+    /// From when one has to wait until none is under way: the last keeps the old files of all.
+    pub(super) hurry: bool,
 }
 
 /// How many of the snapshots that are `due`, in this order, begin beside so many bytes of those `under_way`, where all have so much `room`.
@@ -37,7 +37,9 @@ impl Node {
         if let Some(meta) = self.meta().filter(|meta| due.contains(&meta.group.id())) {
             meta.group.begin_snapshot().await;
         }
-        let is_due = |it: &&Arc<Shard>| due.contains(&it.group.id());
+        // One that pauses would not begin, and take another one's turn.
+        let is_due =
+            |it: &&Arc<Shard>| due.contains(&it.group.id()) && !it.group.snapshot_room.is_pausing();
         let mut shards: Vec<_> = self.shards().iter().filter(is_due).collect();
         shards.sort_by_key(|shard| turn(turns.last, shard.group.id()));
         let size = |it: &&Arc<Shard>| it.source.with(|feed| feed.shard().stored_bytes());
@@ -48,7 +50,8 @@ impl Node {
         // A look passes between two turns, in which the log can grow by more than small snapshots take.
         let room = (space.free.saturating_sub(taken)).max(self.config.keeping.segment_bytes);
         let count = how_many_begin(&sizes, space.writing, room);
-        turns.one_waits = count < shards.len();
+        let goes_on = space.writing > 0 || count > 0;
+        turns.hurry = count < shards.len() || (turns.hurry && goes_on);
         for shard in &shards[..count] {
             shard.group.begin_snapshot().await;
             turns.last = Some(shard.group.id());

@@ -5,8 +5,10 @@
 //!
 //! Invariant: the log is longer than the rule for a disk's size says only where room and descriptors are known to be there.
 
+use std::sync::atomic::Ordering;
+
 use super::{Node, held};
-use crate::limits;
+use crate::{group::Group, limits};
 
 /// Snapshots of one group that can be open at once: two are kept while the next is written.
 const SNAPSHOTS_OF_A_GROUP: u64 = 3;
@@ -29,9 +31,19 @@ impl Node {
         if !seen.only_bytes_count || space.free.saturating_sub(space.arriving) < needed {
             return 0;
         }
-        let files = self.files_max.get().copied().unwrap_or(0);
         let snapshots = SNAPSHOTS_OF_A_GROUP * self.groups().len() as u64;
-        self.segments_for(states)
-            .min(files.saturating_sub(snapshots))
+        let files = self
+            .files_max
+            .load(Ordering::Relaxed)
+            .saturating_sub(snapshots);
+        // The log goes on growing while they are written.
+        self.segments_for(states).min(files / 3 * 2)
+    }
+
+    /// Whether a group keeps a quarter more than the segments `of_all_shards`, where those are its bound: descriptors may run out.
+    pub(super) fn outgrows_longer_log(&self, group: &Group, of_all_shards: u64) -> bool {
+        let segments = self.ground.wal.state(group.id()).segments;
+        of_all_shards > self.segments_for(self.snapshot_due(group.id()))
+            && segments > of_all_shards + of_all_shards / 4
     }
 }

@@ -225,13 +225,15 @@ impl Node {
             metrics::counter!("halley_replica_disk_shortages_total").increment(1);
         }
         asked.was_scarce = scarce;
+        let of_all_shards = self.segments_of_all_shards();
         let is_late = |group: &Arc<Group>| {
             let due = self.snapshot_due(group.id());
             group.snapshot_overdue(due) > limits::SNAPSHOT_LATE_BYTES
+                || self.outgrows_longer_log(group, of_all_shards)
         };
         // Only behind a snapshot that is whole can the log be cut.
         let late = self.groups().iter().any(is_late);
-        let is_urgent = scarce || late || asked.snapshots.one_waits;
+        let is_urgent = scarce || late || asked.snapshots.hurry;
         self.ground.snapshots.hurry(is_urgent);
         if scarce && asked.removing.as_ref().is_none_or(Task::is_finished) {
             asked.removing = self.remove_useless_snapshots();

@@ -6,7 +6,6 @@ use metrics_exporter_prometheus::PrometheusBuilder;
 
 use crate::{
     cluster::{Cluster, pause::Within},
-    replacing::until,
     shortages::{disk_metric, publish, write_for_others},
     small_disks::on_disks_of,
 };
@@ -60,12 +59,15 @@ fn whole_snapshots(cluster: &Cluster) -> BTreeSet<PathBuf> {
     files.filter(is_whole).collect()
 }
 
-/// Lets the snapshots go on, and waits until there are so many new ones.
-async fn finish(cluster: &Cluster, count: usize) {
-    let before = whole_snapshots(cluster);
-    cluster.places[0].hang.pause.end();
-    let new = || whole_snapshots(cluster).difference(&before).count();
-    until("all are written", async || new() == count).await;
+/// Lets the snapshots go on until each shard has a new one. Those that begin meanwhile pause for several looks.
+async fn finish(cluster: &Cluster) {
+    let (before, pause) = (whole_snapshots(cluster), &cluster.places[0].hang.pause);
+    for _ in 0..SHARDS {
+        pause.end();
+        pause.set(Within::Writing);
+        tokio::time::sleep(Duration::from_secs(2)).await;
+    }
+    assert_eq!(whole_snapshots(cluster).difference(&before).count(), SHARDS);
     cluster.assert_nobody_ended();
 }
 
@@ -78,9 +80,14 @@ async fn snapshots_take_turns_and_hurry_where_together_they_would_make_a_shortag
         assert_eq!(begun_with(&cluster, free).await, begun, "{free}");
         let pause = &cluster.places[0].hang.pause;
         let before = pause.unhurried_syncs();
-        finish(&cluster, SHARDS).await;
+        finish(&cluster).await;
         assert_eq!(pause.unhurried_syncs() == before, begun < SHARDS, "{free}");
         assert_eq!(disk_metric(&recorder, "shortages_total"), None, "{free}");
+
+        // The hurry ends with them.
+        let before = pause.unhurried_syncs();
+        begun_with(&cluster, 100 * MB).await;
+        assert!(pause.unhurried_syncs() > before, "{free}");
     }
 }
 

@@ -31,6 +31,7 @@ pub(crate) struct SnapshotRoom {
     for_log: u64,
     /// Tries without room since the last snapshot that was written.
     failures: AtomicU32,
+    is_pausing: AtomicBool,
     is_in_use: AtomicBool,
     /// About the bytes of the snapshot that is under way, and those of them that are written.
     expected: AtomicU64,
@@ -71,6 +72,7 @@ impl SnapshotRoom {
         Arc::new(Self {
             for_log,
             failures: AtomicU32::new(0),
+            is_pausing: AtomicBool::new(false),
             is_in_use: AtomicBool::new(false),
             expected: AtomicU64::new(0),
             written: AtomicU64::new(0),
@@ -103,6 +105,11 @@ impl SnapshotRoom {
     /// Whether the last try found none.
     pub(crate) fn is_awaited(&self) -> bool {
         self.failures.load(Ordering::Relaxed) > 0
+    }
+
+    /// Whether it is too soon after that for another try.
+    pub(crate) fn is_pausing(&self) -> bool {
+        self.is_pausing.load(Ordering::Relaxed)
     }
 
     /// Whether a snapshot is being measured or written, or the oldest one is being freed behind it.
@@ -220,7 +227,9 @@ impl RaftSnapshotBuilder<Types> for Builder {
                 tracing::warn!(%error, group = self.group.0, "a snapshot waits for room");
                 let before = self.room.failures.fetch_add(1, Ordering::Relaxed);
                 let pause = limits::SNAPSHOT_AGAIN * 2_u32.saturating_pow(before);
+                self.room.is_pausing.store(true, Ordering::Relaxed);
                 Types::sleep(pause.min(limits::SNAPSHOT_AGAIN_MAX)).await;
+                self.room.is_pausing.store(false, Ordering::Relaxed);
                 // An error would end Raft. A snapshot that is no newer than the one it has, it ignores.
                 Ok(Snapshot {
                     meta: SnapshotMeta::default(),
