@@ -63,7 +63,7 @@ async fn snapshots_and_segments(cluster: &Cluster) -> (usize, usize) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn busy_shards_write_no_more_bytes_of_snapshots_than_of_events() {
+async fn busy_shards_write_about_as_many_bytes_of_snapshots_as_of_events() {
     let cluster = four_shards(1_000, MemoryDisk::rule_out_quota).await;
     let (snapshots, segments) = snapshots_and_segments(&cluster).await;
     assert!((3..=4).contains(&snapshots), "{snapshots}");
