@@ -114,6 +114,14 @@ enum OwnLog {
 }
 
 impl OwnLog {
+    /// Lets it grow with all shards if the `settings` say so; how many descriptors it has for that.
+    fn allow_longer(&self, settings: &Settings, shares: Shares) -> usize {
+        let is_allowed = settings.replica.as_ref().is_some_and(|own| own.longer_log);
+        let files = if is_allowed { shares.for_disk() } else { 0 };
+        self.allow_open_files(files);
+        files
+    }
+
     fn allow_open_files(&self, files: usize) {
         if let Self::Replica(replica, _) = self {
             replica.allow_open_files(files as u64);
@@ -294,9 +302,7 @@ impl Node {
             }
             None => remote(settings, client, env)?,
         };
-        let is_longer = settings.replica.as_ref().is_some_and(|own| own.longer_log);
-        let log_files_max = if is_longer { shares.for_disk() } else { 0 };
-        log.allow_open_files(log_files_max);
+        let log_files_max = log.allow_longer(settings, shares);
         view.opened(log.seam(), log.checked());
         let peer = match bound.peer {
             Some(listener) => Some(peer(listener, &log, mutual, shares, env)?),
