@@ -260,7 +260,8 @@ impl DataRoom {
         }
         self.is_ample = seen.fill == Fill::Free
             && seen.free >= threshold(self.bounds, space.total) + CALM_FREE_BYTES
-            && seen.only_bytes_count
+            && seen.inodes.is_none_or(|free| free >= INODES_AMPLE)
+            && !self.has_quota
             && self.ballast >= wanted;
         Ok(seen)
     }
@@ -284,9 +285,7 @@ impl DataRoom {
             full_bytes: least,
             brim_bytes: brim(least).saturating_sub(self.ballast),
             inodes: inodes.map(|inodes| inodes.available),
-            only_bytes_count: !self.has_quota
-                && self.quota == Quota::Enough
-                && inodes.is_none_or(|inodes| inodes.available >= INODES_AMPLE),
+            has_no_quota: !self.has_quota && self.quota == Quota::Enough,
             ..Seen::default()
         };
         let needed = if was_full { again } else { least };
@@ -558,6 +557,8 @@ mod tests {
         assert_eq!(judged(INODES_MIN, true).fill, Fill::Full);
         assert_eq!(judged(INODES_MIN * 5 / 4, true).fill, Fill::Free);
         assert_eq!(judged(0, false).fill, Fill::Brim);
+        let spare = [0, 2_100].map(|free| judged(free, false).spare_inodes());
+        assert_eq!(spare, [0, 52]);
         let told = judged(7, false).scarce.expect("a reason").to_string();
         assert_eq!(
             told,

@@ -19,7 +19,7 @@ impl Node {
         2 * (limits::PINNED_SEGMENTS_MAX + interval / self.config.keeping.segment_bytes.max(1))
     }
 
-    /// Segments in which every shard can wait for its snapshots to be due, as far as there are descriptors for them; 0 unless the disk has
+    /// Segments in which every shard can wait for its snapshots to be due, as far as there are descriptors and inodes for them; 0 unless the disk has
     /// room to spare. Once that ends, all snapshots that shorten the log again must still fit.
     pub(super) fn segments_of_all_shards(&self) -> u64 {
         let shards = self.shards().iter();
@@ -28,14 +28,12 @@ impl Node {
         let seen = *held(&self.disk_seen);
         let space = self.snapshot_space(seen);
         let needed = space.margin + SNAPSHOTS_OF_A_GROUP * states;
-        if !seen.only_bytes_count || space.free.saturating_sub(space.arriving) < needed {
+        if !seen.has_no_quota || space.free.saturating_sub(space.arriving) < needed {
             return 0;
         }
         let snapshots = SNAPSHOTS_OF_A_GROUP * self.groups().len() as u64;
-        let files = self
-            .files_max
-            .load(Ordering::Relaxed)
-            .saturating_sub(snapshots);
+        let files = self.files_max.load(Ordering::Relaxed);
+        let files = files.min(seen.spare_inodes()).saturating_sub(snapshots);
         // The log goes on growing while they are written.
         self.segments_for(states).min(files / 3 * 2)
     }

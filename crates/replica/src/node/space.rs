@@ -109,7 +109,7 @@ impl Node {
             Err(error) => {
                 // The log frees what it takes, so the last limit would stop a node that has room.
                 renew(u64::MAX);
-                held(&self.disk_seen).only_bytes_count = false;
+                held(&self.disk_seen).has_no_quota = false;
                 if !was_full {
                     held(&self.disk_seen).free = u64::MAX;
                 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use halley_env::Space;
 
-use super::Fill;
+use super::{Fill, INODES_MIN};
 
 /// What a look at the disk came to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,14 +24,20 @@ pub(crate) struct Seen {
     pub(crate) by_inodes: Fill,
     /// What a quota alone asks for. Unless that is `Free`, nobody knows how much of `free` is there.
     pub(crate) by_quota: Fill,
-    /// Whether all of `free` can be used: there is no sign of a quota, and inodes are ample.
-    pub(crate) only_bytes_count: bool,
+    /// Whether it is known that no quota hides a lower limit.
+    pub(crate) has_no_quota: bool,
 }
 
 impl Seen {
     /// Whether the disk is full, and nothing is scarcer than its bytes.
     pub(crate) const fn lacks_bytes(&self) -> bool {
         matches!(self.scarce, Some(Scarce::Bytes { .. }))
+    }
+
+    /// Files that can be made without coming near to where proposals stop.
+    pub(crate) fn spare_inodes(&self) -> u64 {
+        self.inodes
+            .map_or(u64::MAX, |free| free.saturating_sub(2 * INODES_MIN))
     }
 
     /// Whether new files can use the bytes that are free.
