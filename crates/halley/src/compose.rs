@@ -88,7 +88,7 @@ pub(crate) enum ComposeError {
 #[derive(Debug)]
 pub(crate) struct Node {
     log: OwnLog,
-    /// Descriptors for a longer log at its start. Connections outlast a lower limit, so they never become more.
+    /// Descriptors that the longer log had at the start. It never gets more: open connections stay when their limit is lowered.
     log_files_max: usize,
     hub: Hub,
     http: HttpServer,
