@@ -259,7 +259,8 @@ impl Node {
             // One that found no room may be pausing, and must not hold up copies.
             if early.is_none_or(|group| group.snapshot_room.is_awaited()) {
                 // On a full disk, too: leaders go on sending entries, and one old entry keeps every file behind it.
-                due.extend(self.let_old_files_go(full, lacks_bytes, asked).await);
+                let going = self.let_old_files_go(full, lacks_bytes, of_all_shards, asked);
+                due.extend(going.await);
             }
         }
         self.begin_snapshots(&due, &mut asked.snapshots).await;
@@ -316,11 +317,11 @@ impl Node {
         &self,
         full: bool,
         lacks_bytes: bool,
+        of_all_shards: u64,
         asked: &mut Asked,
     ) -> Vec<GroupId> {
         let (mut groups, mut to_copy, mut to_snapshot) = (self.groups(), Vec::new(), Vec::new());
         groups.sort_by_key(|group| turn(asked.last, group.id()));
-        let of_all_shards = self.segments_of_all_shards();
         for group in groups {
             let state = self.ground.wal.state(group.id());
             // Its own log alone may be as long as makes a snapshot due.
