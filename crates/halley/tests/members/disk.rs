@@ -73,6 +73,8 @@ fn nodes_whose_syncs_take_longer_than_an_election_replace_their_leader() {
         delay(0).expect("they are told");
         node.start().expect("it starts");
         goes_on(&world).await;
+        // The least that the checker judges.
+        clients.more(100).await;
         clients.judge().await;
     });
 }
