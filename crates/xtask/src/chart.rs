@@ -26,8 +26,8 @@ const VALIDATOR: &str = "tools/python";
 const KUBERNETES: [&str; 3] = ["1.29", "1.33", "1.37"];
 /// Current Helms, as Go modules.
 const HELMS: [(&str, &str); 2] = [
-    ("helm3", "helm.sh/helm/v3/cmd/helm@v3.22.0"),
-    ("helm4", "helm.sh/helm/v4/cmd/helm@v4.3.1"),
+    ("helm3", "helm.sh/helm/v3/cmd/helm@v3.22.2"),
+    ("helm4", "helm.sh/helm/v4/cmd/helm@v4.3.3"),
 ];
 /// It runs for less than a second: time spent to make it quicker is lost.
 const HELM_COMPILE: &str = "-gcflags=all=-N -l -dwarf=false";

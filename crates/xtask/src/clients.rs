@@ -60,7 +60,7 @@ pub(crate) fn install() -> Vec<String> {
 fn node(folder: &Path) -> anyhow::Result<()> {
     anyhow::ensure!(
         present("node") && present("npm"),
-        "Node.js 20 or newer with npm is needed"
+        "Node.js 26 or newer with npm is needed"
     );
     let stamp = folder.join("node_modules/.installed");
     let wanted = std::fs::read(Path::new(SOURCE).join("package-lock.json"))?;
@@ -80,7 +80,7 @@ fn node(folder: &Path) -> anyhow::Result<()> {
 }
 
 fn python(folder: &Path) -> anyhow::Result<()> {
-    anyhow::ensure!(present("python3"), "Python 3.9 or newer is needed");
+    anyhow::ensure!(present("python3"), "Python 3.15 or newer is needed");
     let target = folder.join("python");
     let requirements = Path::new(SOURCE).join("requirements.txt");
     let stamp = target.join("requirements.txt");
@@ -97,7 +97,7 @@ fn python(folder: &Path) -> anyhow::Result<()> {
 fn go(folder: &Path) -> anyhow::Result<()> {
     anyhow::ensure!(
         Command::new("go").arg("version").output().is_ok(),
-        "Go 1.26 or newer is needed"
+        "Go 1.27 or newer is needed"
     );
     let target = std::path::absolute(folder.join("go"))?;
     let stamp = target.join("installed");
@@ -132,7 +132,7 @@ fn go(folder: &Path) -> anyhow::Result<()> {
 pub(crate) fn cometd(folder: &Path) -> anyhow::Result<()> {
     anyhow::ensure!(
         present("javac") && present("mvn"),
-        "a JDK, 17 or newer, and Maven are needed"
+        "a JDK, 25 or newer, and Maven are needed"
     );
     let target = folder.join("cometd");
     let stamp = target.join("installed");
@@ -159,7 +159,7 @@ pub(crate) fn cometd(folder: &Path) -> anyhow::Result<()> {
 fn java(folder: &Path) -> anyhow::Result<()> {
     anyhow::ensure!(
         present("javac") && present("mvn"),
-        "a JDK, 17 or newer, and Maven are needed"
+        "a JDK, 25 or newer, and Maven are needed"
     );
     let repository = std::path::absolute(folder.join("maven"))?;
     let target = folder.join("java");

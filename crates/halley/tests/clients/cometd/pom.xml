@@ -4,8 +4,8 @@
   <artifactId>cometd</artifactId>
   <version>1</version>
   <properties>
-    <cometd.version>9.0.0</cometd.version>
-    <jetty.version>12.1.2</jetty.version>
+    <cometd.version>9.0.1</cometd.version>
+    <jetty.version>12.1.16</jetty.version>
   </properties>
   <dependencies>
     <dependency>
@@ -42,14 +42,14 @@
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-nop</artifactId>
-      <version>2.0.17</version>
+      <version>2.0.20</version>
     </dependency>
   </dependencies>
   <build>
     <plugins>
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
       </plugin>
     </plugins>
   </build>
