@@ -28,6 +28,7 @@ pub(crate) fn client(within: Duration) -> Client {
     if roots.is_empty() {
         roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
     }
+    #[expect(deprecated, reason = "ring stays: see docs/dependencies.md")]
     let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .expect("ring has them")

@@ -55,6 +55,7 @@ impl ClientTls {
             let added = roots.add(certificate);
             added.map_err(|error| of("authority")(error.to_string()))?;
         }
+        #[expect(deprecated, reason = "ring stays: see docs/dependencies.md")]
         let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .map_err(|error| format!("TLS: {error}"))?

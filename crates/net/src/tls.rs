@@ -290,6 +290,7 @@ fn name(text: &str) -> Result<ServerName<'static>, TlsError> {
         .map_err(|error| TlsError::ServerName(format!("{text:?}: {error}")))
 }
 
+#[expect(deprecated, reason = "ring stays: see docs/dependencies.md")]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

@@ -55,7 +55,6 @@ impl Replica {
     ///
     /// # Errors
     /// [`StartError`]
-    #[must_use]
     pub fn start(
         config: ReplicaConfig,
         env: Env,

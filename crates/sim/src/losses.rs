@@ -394,7 +394,7 @@ async fn led(broker: &Broker) -> Option<ClusterStatus> {
 
 /// Where the mark of a clean end begins, if the last frame of this segment of the log is one (`wal/frame.rs`).
 fn closing_mark(segment: &[u8]) -> Option<u64> {
-    let frames = segment.chunks_exact(8);
+    let frames = segment.as_chunks::<8>().0.iter();
     let last = frames.rev().position(|chunk| chunk.starts_with(b"HWfr"))?;
     let at = segment.len() - segment.len() % 8 - 8 * (last + 1);
     (segment.get(at + 8) == Some(&4)).then_some(at as u64)

@@ -48,6 +48,7 @@ pub(crate) async fn connect(
     }
 }
 
+#[expect(clippy::result_large_err, reason = "it gives back what it was given")]
 async fn join(mut connecting: Connecting) -> Result<Cohort<()>, Connecting> {
     let Some((kind, _)) = connecting.kind(None).await else {
         return Err(connecting);

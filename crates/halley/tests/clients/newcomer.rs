@@ -4,11 +4,7 @@
 //! resolves its manifest, offline and with the workspace's lock file; and the compiler is given the two libraries that
 //! the workspace has built, and no other by name.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-    process::Stdio,
-};
+use std::{collections::BTreeSet, fs, path::Path, process::Stdio};
 
 use serde_json::Value;
 use tokio::process::Command;
@@ -40,15 +36,7 @@ async fn back_ends_in_rust() {
     for program in ["publish", "subscribe"] {
         let mut rustc = Command::new("rustc");
         rustc.args(["--edition", "2024", "-D", "warnings"]);
-        for (name, path) in &libraries {
-            rustc
-                .arg("--extern")
-                .arg(format!("{name}={}", path.display()));
-            let folder = path.parent().expect("a folder");
-            rustc
-                .arg("-L")
-                .arg(format!("dependency={}", folder.display()));
-        }
+        rustc.args(&libraries);
         rustc.args(["-o", &format!("target/debug/{program}")]);
         rustc.arg(format!("src/bin/{program}.rs"));
         finish(quiet(rustc, &programs.folder)).await;
@@ -72,26 +60,27 @@ async fn resolves(folder: &Path) {
     assert_eq!(found, ["shop", "halley-client", "tokio"], "{tree}");
 }
 
-/// The client and tokio as they were built for the test that runs.
-async fn libraries() -> Vec<(&'static str, PathBuf)> {
+/// What tells the compiler of the client and tokio, as they were built for the test that runs, and of what they depend on.
+async fn libraries() -> BTreeSet<String> {
     let mut build = cargo(&["test", "--workspace", "--no-run", "--test", "clients"]);
     build.args(["--offline", "--message-format", "json"]);
     build.current_dir(WORKSPACE);
     let messages = stdout(&finish(build).await);
-    let built: Vec<Value> = messages
-        .lines()
-        .filter_map(|line| serde_json::from_str(line).ok())
-        .collect();
-    let library = |name: &'static str| {
-        let messages = built
-            .iter()
-            .filter(|message| message["target"]["name"] == name);
-        let files = messages.filter_map(|message| message["filenames"].as_array());
-        let mut files = files.flatten().filter_map(Value::as_str);
-        let library = files.find(|file| file.ends_with(".rlib"));
-        (name, PathBuf::from(library.expect("it was built")))
-    };
-    ["halley_client", "tokio"].map(library).into()
+    let built = (messages.lines()).filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    let mut arguments = BTreeSet::new();
+    for message in built {
+        let name = message["target"]["name"].as_str();
+        let files = message["filenames"].as_array().into_iter().flatten();
+        for file in files.filter_map(Value::as_str) {
+            // Each library has a folder of its own, and may have its metadata in a second file.
+            let folder = Path::new(file).parent().expect("a folder");
+            arguments.insert(format!("-Ldependency={}", folder.display()));
+            if let Some(name @ ("halley_client" | "tokio")) = name {
+                arguments.insert(format!("--extern={name}={file}"));
+            }
+        }
+    }
+    arguments
 }
 
 /// `cargo` as outside of a test: what it says to its programs would have some libraries built anew.

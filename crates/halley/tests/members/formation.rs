@@ -64,9 +64,9 @@ async fn nodes_killed_while_they_form_make_one_cluster() {
         for _ in 0..=SystemRng.below(KILLS_MAX) {
             // A formation takes half a second; another node's, when one is late, longer.
             some_time(900).await;
-            for victim in 0..3 {
+            for victim in &mut cluster.nodes {
                 if SystemRng.below(2) == 0 {
-                    cluster.nodes[victim].kill();
+                    victim.kill();
                     kills += 1;
                 }
             }

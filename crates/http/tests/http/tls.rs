@@ -60,6 +60,7 @@ async fn connect(node: &Node, identity: &Identity, protocols: &[&[u8]]) -> TlsSt
     roots
         .add(CertificateDer::from_pem_slice(pem).expect("PEM"))
         .expect("a certificate");
+    #[expect(deprecated, reason = "ring stays: see docs/dependencies.md")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

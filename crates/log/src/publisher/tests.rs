@@ -165,7 +165,7 @@ async fn however_many_publishes_are_given_up_a_node_is_one_producer() {
 async fn publishes_whose_caller_leaves_are_counted() {
     let abandoned = Arc::new(AtomicU64::new(0));
     let publisher = Publisher {
-        abandoned: Counter::from_arc(Arc::clone(&abandoned)),
+        abandoned: Counter::from_arc(abandoned.clone()),
         ..over(&Script::new([stored(1), stored(2)]))
     };
     let soon = Duration::from_millis(1);

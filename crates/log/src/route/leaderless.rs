@@ -50,7 +50,7 @@ impl Charge<'_> {
         let each = commands.iter().map(|it| it.len() as u64 + OVERHEAD_BYTES);
         let bytes: u64 = each.sum();
         let with_them = |all: u64| Some(all + bytes).filter(|all| *all <= LEADERLESS_BYTES_MAX);
-        let added = self.among.0.fetch_update(Relaxed, Relaxed, with_them);
+        let added = self.among.0.try_update(Relaxed, Relaxed, with_them);
         added.map_err(|value| LogError::Overloaded {
             what: LogError::LEADERLESS,
             value,

@@ -440,8 +440,6 @@ impl From<SnapshotForm> for SnapshotMeta {
 
 #[cfg(test)]
 mod tests {
-    use openraft::vote::RaftLeaderId as _;
-
     use super::*;
 
     fn conflict(log_id: LogId, places: Option<Vec<LogId>>) -> AppendError<Types> {

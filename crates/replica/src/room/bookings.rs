@@ -33,7 +33,7 @@ impl Bookings {
     pub(crate) fn book(&self, bytes: u64, to_leave: u64, free: u64) -> io::Result<Booking> {
         let needed = bytes.saturating_add(to_leave);
         let add = |others: u64| (needed <= free.saturating_sub(others)).then(|| others + bytes);
-        if let Err(others) = self.0.fetch_update(SeqCst, SeqCst, add) {
+        if let Err(others) = self.0.try_update(SeqCst, SeqCst, add) {
             let mut why = format!("{needed} bytes are needed, and {free} are free");
             if others > 0 {
                 why += &format!(", of which other snapshots need {others}");

@@ -28,7 +28,7 @@ impl Intake {
     pub(crate) fn take(&self, bytes: u64) -> bool {
         let limit = self.limit.load(Relaxed);
         let add = |taken: u64| taken.checked_add(bytes).filter(|sum| *sum <= limit);
-        self.taken.fetch_update(Relaxed, Relaxed, add).is_ok()
+        self.taken.try_update(Relaxed, Relaxed, add).is_ok()
     }
 
     pub(crate) fn left(&self) -> u64 {

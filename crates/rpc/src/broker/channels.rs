@@ -191,9 +191,10 @@ fn name_of(token: &str) -> Result<ChannelName, Rejection> {
         })
         .collect();
     let bytes = digits.filter(|digits| digits.len() % 2 == 0).map(|digits| {
-        digits
-            .chunks_exact(2)
-            .map(|pair| pair[0] << 4 | pair[1])
+        let (pairs, _) = digits.as_chunks();
+        pairs
+            .iter()
+            .map(|[high, low]| high << 4 | low)
             .collect::<Vec<u8>>()
     });
     let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());

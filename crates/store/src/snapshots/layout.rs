@@ -151,14 +151,12 @@ fn read_end(file: &dyn DiskFile, whole: u64, header: &[u8], head: Bytes) -> Resu
     if sum != u32::from_le_bytes(number(&footer, 8)) {
         return damaged("the checksum of its checksums does not fit");
     }
+    let (sums, _) = sums.as_chunks();
     Ok(Layout {
         head,
         start,
         length,
-        sums: sums
-            .chunks_exact(4)
-            .map(|sum| u32::from_le_bytes(number(sum, 0)))
-            .collect(),
+        sums: sums.iter().copied().map(u32::from_le_bytes).collect(),
         sum,
     })
 }

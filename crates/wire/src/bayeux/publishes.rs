@@ -77,7 +77,7 @@ impl Publishes {
             self.again = left_out(&self.stored, &self.forms);
         }
         let forms = self.again.iter().map(|place| self.forms[*place].clone());
-        Some(forms.collect()).filter(|_| !self.again.is_empty())
+        (!self.again.is_empty()).then(|| forms.collect())
     }
 
     /// What became of those.

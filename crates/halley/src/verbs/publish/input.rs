@@ -45,7 +45,7 @@ pub(super) fn begin(from: &mut impl BufRead) -> Result<(), String> {
 fn is_utf_16(data: &[u8]) -> bool {
     let letters = &data[..data.len().min(LOOKED_AT) & !1];
     let zeros_at = |place: usize| {
-        let mut pairs = letters.chunks_exact(2);
+        let mut pairs = letters.as_chunks::<2>().0.iter();
         letters.len() >= 4 && pairs.all(|pair| pair[place] == 0 && pair[1 - place] != 0)
     };
     data.starts_with(&[0xff, 0xfe]) || data.starts_with(&[0xfe, 0xff]) || zeros_at(0) || zeros_at(1)

@@ -81,7 +81,7 @@ impl Allowances {
                 Some((bytes + STEP_BYTES * cost / all).min(MOST_BYTES))
             }
         };
-        let _unlimited = allowance.bytes.fetch_update(Relaxed, Relaxed, grown);
+        let _unlimited = allowance.bytes.try_update(Relaxed, Relaxed, grown);
     }
 }
 
