@@ -104,7 +104,8 @@ impl Keeper {
         });
         let mine = Arc::clone(&desk);
         let step = move || {
-            if shared.is_ended() {
+            // Behind a segment that could not be removed, the next one would leave a hole.
+            if shared.is_ended() || shared.health().is_err() {
                 return;
             }
             let old = mine.old().take();
@@ -346,5 +347,24 @@ mod tests {
             assert_eq!(disk.freed() - before, in_steps, "{begun}");
             assert!(disk.files().iter().all(|(path, _)| *path != old));
         }
+    }
+
+    #[tokio::test]
+    async fn a_segment_that_cannot_be_removed_keeps_the_later_ones() {
+        let (disk, directory) = (MemoryDisk::new(), PathBuf::from("/"));
+        let shared = Shared::new(Index::default(), Files::new(), 0, Box::new(|_| ()));
+        let (shared, path) = (Arc::new(shared), |number| segment::path(&directory, number));
+        let told = Arc::clone(&shared);
+        let keeper = Keeper::start(disk.clone(), &InlineSpawn, directory.clone(), 4_096, told);
+        let open = |number| (number, disk.open(&path(number)).unwrap());
+        let (first, second) = (open(1), open(2));
+        disk.remove(&path(1)).unwrap();
+        disk.create_dir(&path(1)).unwrap();
+        for file in [first, second] {
+            keeper.remove(Files::from([file]));
+            tokio::task::yield_now().await;
+            shared.health().unwrap_err();
+        }
+        assert_eq!(disk.files(), [(path(2), 0)]);
     }
 }
