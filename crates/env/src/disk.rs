@@ -70,6 +70,18 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// # Errors
     /// What the operating system says.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
+    /// Opens `path` for reading and writing, and never creates it. A disk that says nothing else looks first, which does not
+    /// hold against a removal at the same time.
+    ///
+    /// # Errors
+    /// What the operating system says; `NotFound` when it is absent.
+    fn open_existing(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        let names = self.list(path.parent().unwrap_or(path))?;
+        match names.iter().any(|name| path.ends_with(name)) {
+            true => self.open(path),
+            false => Err(io::ErrorKind::NotFound.into()),
+        }
+    }
     /// Names of the entries of `directory`, sorted.
     ///
     /// # Errors

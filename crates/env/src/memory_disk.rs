@@ -62,6 +62,11 @@ struct State {
     fails_after: Option<u64>,
     /// Nothing more can be opened.
     out_of_descriptors: bool,
+    /// Whatever is open holds this.
+    open: Arc<()>,
+    most_open: u64,
+    /// What it says of its inodes.
+    shown_inodes: Option<Space>,
 }
 
 impl State {
@@ -83,6 +88,9 @@ impl State {
             looks: 0,
             fails_after: None,
             out_of_descriptors: false,
+            open: Arc::default(),
+            most_open: 0,
+            shown_inodes: None,
         }
     }
 
@@ -247,6 +255,27 @@ impl MemoryDisk {
         self.state().hides_space = hides;
     }
 
+    /// From now on [`Disk::files`] says this, whatever is made and removed.
+    pub fn show_inodes(&self, inodes: Space) {
+        self.state().shown_inodes = Some(inodes);
+    }
+
+    /// The most files and locks that were ever open at once.
+    #[must_use]
+    pub fn most_open_files(&self) -> u64 {
+        self.state().most_open
+    }
+
+    fn opened(&self, state: &mut State, inode: Arc<Inode>) -> Opened {
+        state.most_open = state.most_open.max(Arc::strong_count(&state.open) as u64);
+        Opened {
+            shared: Arc::clone(&self.shared),
+            inode,
+            generation: state.generation,
+            _counted: Arc::clone(&state.open),
+        }
+    }
+
     /// Operations so far that changed or synced something.
     #[must_use]
     pub fn operations(&self) -> u64 {
@@ -350,11 +379,15 @@ impl Disk for MemoryDisk {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         let mut state = self.state();
         let inode = state.open(&tidy(path))?;
-        Ok(Arc::new(Opened {
-            shared: Arc::clone(&self.shared),
-            inode,
-            generation: state.generation,
-        }))
+        Ok(Arc::new(self.opened(&mut state, inode)))
+    }
+
+    fn open_existing(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        let (mut state, path) = (self.state(), tidy(path));
+        state.alive()?;
+        state.file(&path)?;
+        let inode = state.open(&path)?;
+        Ok(Arc::new(self.opened(&mut state, inode)))
     }
 
     fn list(&self, directory: &Path) -> io::Result<Vec<PathBuf>> {
@@ -435,6 +468,10 @@ impl Disk for MemoryDisk {
         })
     }
 
+    fn files(&self, _directory: &Path) -> io::Result<Option<Space>> {
+        Ok(self.state().shown_inodes)
+    }
+
     fn may_have_quota(&self, _directory: &Path) -> bool {
         !self.state().rules_out_quota
     }
@@ -451,10 +488,6 @@ impl Disk for MemoryDisk {
         if !state.locked.insert(inode.number) {
             return Err(ErrorKind::WouldBlock.into());
         }
-        Ok(Box::new(Locked(Opened {
-            shared: Arc::clone(&self.shared),
-            inode,
-            generation: state.generation,
-        })))
+        Ok(Box::new(Locked(self.opened(&mut state, inode))))
     }
 }

@@ -166,13 +166,25 @@ fn reserve(file: &File, offset: u64, bytes: u64) -> io::Result<()> {
     }
 }
 
+fn open(path: &Path, create: bool) -> io::Result<Arc<dyn DiskFile>> {
+    let mut options = OpenOptions::new();
+    options
+        .read(true)
+        .write(true)
+        .create(create)
+        .truncate(false);
+    let file = opened(|| options.open(path)).map_err(about(path))?;
+    let path = path.to_owned();
+    Ok(Arc::new(Named { file, path }))
+}
+
 impl Disk for SystemDisk {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(false);
-        let file = opened(|| options.open(path)).map_err(about(path))?;
-        let path = path.to_owned();
-        Ok(Arc::new(Named { file, path }))
+        open(path, true)
+    }
+
+    fn open_existing(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        open(path, false)
     }
 
     fn list(&self, directory: &Path) -> io::Result<Vec<PathBuf>> {

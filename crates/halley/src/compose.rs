@@ -88,8 +88,6 @@ pub(crate) enum ComposeError {
 #[derive(Debug)]
 pub(crate) struct Node {
     log: OwnLog,
-    /// Descriptors that the longer log had at the start. It never gets more: open connections stay when their limit is lowered.
-    log_files_max: usize,
     hub: Hub,
     http: HttpServer,
     grpc: GrpcServer,
@@ -114,17 +112,10 @@ enum OwnLog {
 }
 
 impl OwnLog {
-    /// Lets it grow with all shards if the `settings` say so; how many descriptors it has for that.
-    fn allow_longer(&self, settings: &Settings, shares: Shares) -> usize {
-        let is_allowed = settings.replica.as_ref().is_some_and(|own| own.longer_log);
-        let files = if is_allowed { shares.for_disk() } else { 0 };
-        self.allow_open_files(files);
-        files
-    }
-
-    fn allow_open_files(&self, files: usize) {
-        if let Self::Replica(replica, _) = self {
-            replica.allow_open_files(files as u64);
+    /// Lets it grow with all shards if the `settings` say so.
+    fn allow_longer(&self, settings: &Settings) {
+        if let (Self::Replica(replica, _), Some(own)) = (self, &settings.replica) {
+            replica.allow_longer_log(own.longer_log);
         }
     }
 
@@ -302,7 +293,7 @@ impl Node {
             }
             None => remote(settings, client, env)?,
         };
-        let log_files_max = log.allow_longer(settings, shares);
+        log.allow_longer(settings);
         view.opened(log.seam(), log.checked());
         let peer = match bound.peer {
             Some(listener) => Some(peer(listener, &log, mutual, shares, env)?),
@@ -334,7 +325,6 @@ impl Node {
         Ok(Self {
             _leaving: log.let_readers_go(&hub, env),
             log,
-            log_files_max,
             hub,
             http,
             grpc,
@@ -357,8 +347,6 @@ impl Node {
     pub(crate) fn read_again(&self, settings: &Settings) {
         let shares = Shares::again(settings);
         self.http.set_connections_max(shares.http);
-        self.log
-            .allow_open_files(shares.for_disk().min(self.log_files_max));
         self.certificates.look_now();
     }
 

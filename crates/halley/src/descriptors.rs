@@ -60,12 +60,6 @@ impl Shares {
         }
     }
 
-    /// How many the log and snapshots may have: their part of the node's own, and all that are nobody's.
-    pub(crate) const fn for_disk(&self) -> usize {
-        let of_listeners = self.peer + self.ops + self.grpc + self.http + self.refusals;
-        (self.all - of_listeners).saturating_sub(OF_ANY_NODE)
-    }
-
     /// Asks for as many descriptors as this process can have and divides them; says so in the log.
     pub(crate) fn take(settings: &Settings) -> Self {
         let all = halley_env::raise_descriptors_max();
@@ -158,15 +152,6 @@ mod tests {
             refusals: 64,
         };
         assert_eq!(shares, expected);
-    }
-
-    #[test]
-    fn the_disk_has_what_no_listener_wants() {
-        let for_disk = |all, wanted| Shares::of(all, 4, wanted).for_disk();
-        assert_eq!(for_disk(128, 1_000_000), 0);
-        assert_eq!(for_disk(65_536, 1_000_000), 4 * OF_A_SHARD);
-        assert_eq!(for_disk(65_536, 50_000) + 100, for_disk(65_536, 49_900));
-        assert!(for_disk(65_536, HttpConfig::CONNECTIONS_MAX) > 30_000);
     }
 
     #[test]

@@ -43,7 +43,7 @@ use std::{
     path::PathBuf,
     sync::{
         Arc, Mutex, MutexGuard, OnceLock,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
@@ -128,8 +128,8 @@ pub(crate) struct Node {
     asking: Mutex<BTreeMap<NodeId, Duration>>,
     /// What a new cluster begins with, beside its settings.
     first_shares: OnceLock<Shares>,
-    /// Descriptors that its log and snapshots may have.
-    files_max: AtomicU64,
+    /// Whether its log may grow with all shards.
+    allows_longer_log: AtomicBool,
     /// What waits for what, for people, by its cause.
     notices: Mutex<BTreeMap<&'static str, String>>,
     /// When the log last said again what a cluster waits for that has not begun.
@@ -168,6 +168,9 @@ pub(crate) struct Opened {
 
 impl Node {
     /// Builds the node over what lies open, and begins its life.
+    ///
+    /// # Errors
+    /// The end of a group's log cannot be read.
     pub(crate) fn begin(
         config: ReplicaConfig,
         opened: Opened,
@@ -175,7 +178,7 @@ impl Node {
         disk: Arc<dyn Disk>,
         peers: Arc<dyn Peers>,
         fatal: Fatal,
-    ) -> Arc<Self> {
+    ) -> std::io::Result<Arc<Self>> {
         let identity = opened.identity;
         let me = identity.node;
         let asker = Asker::new(peers, me, Process(env.rng.next_u64().max(1)));
@@ -193,7 +196,7 @@ impl Node {
             intake: Arc::default(),
             bookings: Bookings::default(),
         };
-        let ends = Self::log_ends(&ground.wal, &ground.snapshots);
+        let ends = Self::log_ends(&ground.wal, &ground.snapshots)?;
         let formation = Self::formation(&config, &identity, &ground, opened.founds);
         let node = Arc::new(Self {
             submitter: Submitter::new(asker.clone(), env.clone()),
@@ -234,7 +237,7 @@ impl Node {
             refused: Mutex::default(),
             asking: Mutex::default(),
             first_shares: OnceLock::new(),
-            files_max: AtomicU64::new(0),
+            allows_longer_log: AtomicBool::new(false),
             notices: Mutex::default(),
             forming_said: Mutex::default(),
             tasks: Mutex::default(),
@@ -243,7 +246,7 @@ impl Node {
             env,
         });
         node.spawn("replica-life", Arc::clone(&node).live());
-        node
+        Ok(node)
     }
 
     /// Starts a task that ends with the node.
@@ -267,8 +270,8 @@ impl Node {
         let _told_once = self.first_shares.set(shares);
     }
 
-    pub(crate) fn allow_open_files(&self, files: u64) {
-        self.files_max.store(files, Ordering::Relaxed);
+    pub(crate) fn allow_longer_log(&self, is_allowed: bool) {
+        self.allows_longer_log.store(is_allowed, Ordering::Relaxed);
     }
 
     pub(crate) fn me(&self) -> NodeId {

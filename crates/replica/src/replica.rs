@@ -65,7 +65,7 @@ impl Replica {
         // Boxed here, so that all of Raft is built in this crate, with its optimisation.
         Box::pin(async move {
             let opened = open(&config, &env, &disk, &fatal).await?;
-            let node = Node::begin(config, opened, env, disk, peers, fatal);
+            let node = Node::begin(config, opened, env, disk, peers, fatal)?;
             Ok(Arc::new(Self { node }))
         })
     }
@@ -75,10 +75,14 @@ impl Replica {
         self.node.share_at_first(shares);
     }
 
-    /// How many files its log and snapshots may have open. Only a node that is told so keeps a longer log for several shards than
-    /// for the largest alone, which saves snapshots.
+    /// Only a node that is told so keeps a longer log for several shards than for the largest alone, which saves snapshots.
+    pub fn allow_longer_log(&self, is_allowed: bool) {
+        self.node.allow_longer_log(is_allowed);
+    }
+
+    /// [Allows the longer log](Self::allow_longer_log) unless `files` is 0. It has no more files open than a short one.
     pub fn allow_open_files(&self, files: u64) {
-        self.node.allow_open_files(files);
+        self.allow_longer_log(files > 0);
     }
 
     /// Whether it belongs to a cluster, which may not be there yet.

@@ -9,6 +9,7 @@
 
 mod change;
 mod committer;
+mod files;
 mod frame;
 mod index;
 mod keeper;
@@ -35,6 +36,7 @@ use thiserror::Error;
 
 use change::Change;
 use committer::Committer;
+use files::Folder;
 use index::Index;
 use keeper::Keeper;
 use shared::{Op, Shared, What};
@@ -154,26 +156,30 @@ impl Wal {
         telling: &Telling,
     ) -> Result<Self, OpenError> {
         let segment_bytes = config.segment_bytes.max(MIN_BYTES);
-        let directory = &config.directory;
+        let folder = Folder {
+            disk,
+            directory: config.directory,
+        };
+        let Folder { disk, directory } = &folder;
         let (index, clean, (files, tail)) =
-            match recover::read(&*disk, directory, &telling.reading)? {
+            match recover::read(&**disk, directory, &telling.reading)? {
                 Some(found) => {
-                    let ready = repair::make_good(&*disk, directory, &found)?;
+                    let ready = repair::make_good(&folder, &found)?;
                     (found.index, found.clean, ready)
                 }
                 None => {
-                    let ready = repair::begin(&*disk, directory, segment_bytes)?;
+                    let ready = repair::begin(&**disk, directory, segment_bytes)?;
                     (Index::default(), true, ready)
                 }
             };
-        let shared = Arc::new(Shared::new(index, files, config.cache_bytes, failed));
-        let keeper = Keeper::start(
-            disk,
-            spawn,
-            config.directory,
-            segment_bytes,
-            Arc::clone(&shared),
-        );
+        let shared = Arc::new(Shared::new(
+            index,
+            folder,
+            files,
+            config.cache_bytes,
+            failed,
+        ));
+        let keeper = Keeper::start(spawn, segment_bytes, Arc::clone(&shared));
         keeper.want(tail.end.segment + 1);
         keeper.remove(shared.state().let_go());
         let mut committer =
@@ -323,7 +329,8 @@ impl Wal {
     /// least one. May block on the disk for entries that are not in memory.
     ///
     /// # Errors
-    /// What the operating system says, or `InvalidData` when an entry is not what was written.
+    /// What the operating system says, or `InvalidData` when an entry is not what was written. An entry behind the newest 16
+    /// segments takes a descriptor: where [there is none](halley_env::is_out_of_descriptors), it can be read later.
     pub fn read(&self, group: GroupId, range: Range<u64>, most: usize) -> io::Result<Vec<Bytes>> {
         reading::read(&self.inner.shared, group, &range, most)
     }

@@ -16,6 +16,7 @@ pub(super) struct Opened {
     pub(super) shared: Arc<Mutex<State>>,
     pub(super) inode: Arc<Inode>,
     pub(super) generation: u64,
+    pub(super) _counted: Arc<()>,
 }
 
 impl Opened {

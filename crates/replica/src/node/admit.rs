@@ -23,20 +23,24 @@ use crate::{
 impl Node {
     /// The places of the newest entries of all groups on this disk. Those of an installed snapshot are acknowledged before the log
     /// says that it goes on behind it.
-    pub(super) fn log_ends(wal: &Wal, snapshots: &Snapshots) -> BTreeMap<u16, LogMark> {
-        let groups = 0..=halley_shard::limits::SHARDS_MAX;
-        let ends = groups.filter_map(|group| {
+    ///
+    /// # Errors
+    /// One cannot be read. Without it the disk would pass for an old copy.
+    pub(super) fn log_ends(
+        wal: &Wal,
+        snapshots: &Snapshots,
+    ) -> std::io::Result<BTreeMap<u16, LogMark>> {
+        let mut ends = BTreeMap::new();
+        for group in 0..=halley_shard::limits::SHARDS_MAX {
             let log = GroupLog::new(wal.clone(), GroupId(group));
             let snapshot = snapshots.newest(GroupId(group));
             let in_snapshot = snapshot.and_then(|file| described(file).ok()?.meta.last_log_id);
-            let last = log.furthest().ok().flatten().max(in_snapshot)?;
-            let mark = LogMark {
-                term: last.leader_id.term,
-                index: last.index,
-            };
-            Some((group, mark))
-        });
-        ends.collect()
+            if let Some(last) = log.furthest()?.max(in_snapshot) {
+                let (term, index) = (last.leader_id.term, last.index);
+                ends.insert(group, LogMark { term, index });
+            }
+        }
+        Ok(ends)
     }
 
     /// Asks the voters that this disk knows whether they know a newer one; then lets this node vote.
@@ -293,7 +297,9 @@ mod tests {
         let snapshots = Snapshots::open(disk, "/snapshots".into()).expect("a directory");
         let place = |term, index| LogId::new(LeaderId::new(term, 1), index);
         let end = |group| {
-            let mark = Node::log_ends(&wal, &snapshots).remove(&group)?;
+            let mark = Node::log_ends(&wal, &snapshots)
+                .expect("they are read")
+                .remove(&group)?;
             Some((mark.term, mark.index))
         };
         // Group, entries of its log, its snapshot, and its end before and after that is installed.

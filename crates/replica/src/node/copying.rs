@@ -11,7 +11,7 @@ use std::{
     sync::{Arc, Mutex, atomic::Ordering},
 };
 
-use halley_env::Task;
+use halley_env::{Task, is_out_of_descriptors};
 use halley_store::GroupId;
 use tokio::sync::oneshot;
 
@@ -82,7 +82,10 @@ async fn copy(group: GroupId, ground: &Ground, fits_at_the_brim: bool) -> io::Re
                 .map(drop)
         })
     };
-    away(ground.env.spawn.as_ref(), reading).await?;
+    match away(ground.env.spawn.as_ref(), reading).await {
+        Err(error) if is_out_of_descriptors(&error) => return Ok(()),
+        read => read?,
+    }
     if fits_at_the_brim || !ground.brim.load(Ordering::Acquire) {
         let (done, copied) = oneshot::channel();
         let tell = Box::new(move |result| drop(done.send(result)));

@@ -37,7 +37,7 @@ impl Node {
         if let Some(meta) = self.meta().filter(|meta| due.contains(&meta.group.id())) {
             meta.group.begin_snapshot().await;
         }
-        // One that pauses for want of room cannot begin, and must not use up a turn.
+        // One that pauses for want of room or of a descriptor cannot begin, and must not use up a turn.
         let is_due =
             |it: &&Arc<Shard>| due.contains(&it.group.id()) && !it.group.snapshot_room.is_pausing();
         let mut shards: Vec<_> = self.shards().iter().filter(is_due).collect();

@@ -3,14 +3,14 @@
 //! All groups share the files. Among four equally busy shards, each has a quarter of them: held to the length of one shard's log, each would
 //! write its whole state for a quarter as many bytes of events.
 //!
-//! Invariant: the log is longer than the rule for a disk's size says only where room and descriptors are known to be there.
+//! Invariant: the log is longer than the rule for a disk's size says only where room and inodes are known to be there.
 
 use std::sync::atomic::Ordering;
 
 use super::{Node, held};
 use crate::{group::Group, limits};
 
-/// Snapshots of one group that can be open at once: two are kept while the next is written.
+/// Snapshots of one group that can be there at once: two are kept while the next is written.
 const SNAPSHOTS_OF_A_GROUP: u64 = 3;
 
 impl Node {
@@ -19,9 +19,12 @@ impl Node {
         2 * (limits::PINNED_SEGMENTS_MAX + interval / self.config.keeping.segment_bytes.max(1))
     }
 
-    /// Segments in which every shard can wait for its snapshots to be due, as far as there are descriptors and inodes for them; 0 unless the disk has
+    /// Segments in which every shard can wait for its snapshots to be due, as far as there are inodes for them; 0 unless the disk has
     /// room to spare. Once that ends, all snapshots that shorten the log again must still fit.
     pub(super) fn segments_of_all_shards(&self) -> u64 {
+        if !self.allows_longer_log.load(Ordering::Relaxed) {
+            return 0;
+        }
         let shards = self.shards().iter();
         let states = shards.map(|it| it.source.with(|feed| feed.shard().estimated_bytes()));
         let states: u64 = states.sum();
@@ -32,13 +35,12 @@ impl Node {
             return 0;
         }
         let snapshots = SNAPSHOTS_OF_A_GROUP * self.groups().len() as u64;
-        let files = self.files_max.load(Ordering::Relaxed);
-        let files = files.min(seen.spare_inodes()).saturating_sub(snapshots);
+        let files = seen.spare_inodes().saturating_sub(snapshots);
         // The log goes on growing while they are written.
         self.segments_for(states).min(files / 3 * 2)
     }
 
-    /// Whether a group keeps a quarter more than the segments `of_all_shards`, where those are its bound: descriptors may run out.
+    /// Whether a group keeps a quarter more than the segments `of_all_shards`, where those are its bound: inodes may run out.
     pub(super) fn outgrows_longer_log(&self, group: &Group, of_all_shards: u64) -> bool {
         let segments = self.ground.wal.state(group.id()).segments;
         of_all_shards > self.segments_for(self.snapshot_due(group.id()))

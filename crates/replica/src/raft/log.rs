@@ -11,11 +11,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use halley_env::Spawn;
+use halley_env::{Spawn, is_out_of_descriptors};
 use halley_store::{Done, GroupId, Slot, Wal};
 use openraft::{
     EmptyNode, EntryPayload, RaftLogReader,
     storage::{IOFlushed, LogState, RaftLogStorage},
+    type_config::TypeConfigExt as _,
     vote::RaftLeaderId as _,
 };
 use tokio::sync::oneshot;
@@ -198,6 +199,18 @@ impl GroupLog {
     }
 }
 
+/// Does `read` until it has found a descriptor, or for [a while](limits::READ_TRIES_MAX): an error would end Raft.
+async fn patiently<T>(read: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    for _ in 1..limits::READ_TRIES_MAX {
+        match read() {
+            Err(error) if is_out_of_descriptors(&error) => {}
+            read => return read,
+        }
+        Types::sleep(limits::READ_AGAIN).await;
+    }
+    read()
+}
+
 /// A report for the log, and what it says.
 fn report() -> (Done, impl Future<Output = io::Result<()>>) {
     let (done, said) = oneshot::channel();
@@ -241,7 +254,7 @@ impl RaftLogReader<Types> for GroupLog {
         range.start = range.start.max(self.wal.state(self.group).first);
         let mut entries = Vec::new();
         while range.start < range.end {
-            let more = self.read(range.clone(), limits::READ_BYTES)?;
+            let more = patiently(|| self.read(range.clone(), limits::READ_BYTES)).await?;
             let Some(newest) = more.last() else { break };
             range.start = newest.log_id.index + 1;
             entries.extend(more);
@@ -254,9 +267,18 @@ impl RaftLogReader<Types> for GroupLog {
         let entries = match &self.spawn {
             Some(spawn) if !self.wal.is_in_memory(self.group, start) => {
                 let log = self.clone();
-                away(spawn.as_ref(), move || read(&log)).await?
+                away(spawn.as_ref(), move || read(&log)).await
             }
-            _ => read(self)?,
+            _ => read(self),
+        };
+        let entries = match entries {
+            // Raft sends a heartbeat instead, and asks again.
+            Err(error) if is_out_of_descriptors(&error) => {
+                tracing::debug!(%error, group = self.group.0, "old entries are sent later");
+                Types::sleep(limits::READ_AGAIN).await;
+                return Ok(Vec::new());
+            }
+            entries => entries?,
         };
         // Raft purges nothing that a sender may still read. Should it, what comes behind the hole must not reach anybody.
         if entries.first().map(|entry| entry.log_id.index) != Some(start) {
@@ -355,7 +377,7 @@ impl RaftLogStorage<Types> for GroupLog {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         let from = last.map_or(0, |last| last.index + 1);
-        self.note_dropped()?;
+        patiently(|| self.note_dropped()).await?;
         let (report, durable) = report();
         self.wal.truncate(self.group, from, report);
         // A snapshot that speaks against these entries is installed next: found beside them, it would keep the node
@@ -365,8 +387,10 @@ impl RaftLogStorage<Types> for GroupLog {
 
     async fn purge(&mut self, through: LogId) -> io::Result<()> {
         // A snapshot may stand behind entries of a later term that were never committed.
-        if through.index + 1 >= self.wal.state(self.group).next && self.last()? > Some(through) {
-            self.note_dropped()?;
+        if through.index + 1 >= self.wal.state(self.group).next
+            && patiently(|| self.last()).await? > Some(through)
+        {
+            patiently(|| self.note_dropped()).await?;
         }
         let note = message::encode(&PlaceForm::from(through));
         self.wal

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use halley_env::MemoryDisk;
+use halley_env::{MemoryDisk, Space};
 use metrics_exporter_prometheus::PrometheusBuilder;
 
 use crate::{
@@ -19,7 +19,7 @@ const LONG: usize = 170;
 /// The same where each shard's own is cut once it has 4 MiB, and so cannot be copied.
 const SHORT: usize = 85;
 
-/// A lone replica of four shards with 5 MB each, which may have so many `files` open. Its disk is full below 10 MB.
+/// A lone replica of four shards with 5 MB each, which has inodes to spare for so many `files`. Its disk is full below 10 MB.
 async fn four_shards(files: u64, change: impl FnOnce(&MemoryDisk)) -> Cluster {
     let cluster = on_disks_of(1_000 * MB, 1, |cluster| {
         (cluster.shards, cluster.disk.free_min) = (4, 10 * MB);
@@ -29,7 +29,11 @@ async fn four_shards(files: u64, change: impl FnOnce(&MemoryDisk)) -> Cluster {
     let cluster = cluster.await;
     write_for_others(&cluster.places[0].disk);
     change(&cluster.places[0].disk);
-    cluster.replica(0).allow_open_files(files);
+    cluster.places[0].disk.show_inodes(Space {
+        total: 5_000,
+        available: 2_048 + files,
+    });
+    cluster.replica(0).allow_longer_log(true);
     publish(&cluster, 0, 200).await;
     cluster
 }
@@ -68,10 +72,12 @@ async fn busy_shards_write_about_as_many_bytes_of_snapshots_as_of_events() {
     let (snapshots, segments) = snapshots_and_segments(&cluster).await;
     assert!((3..=4).contains(&snapshots), "{snapshots}");
     assert!(segments <= LONG, "{segments}");
+    let open = cluster.places[0].disk.most_open_files();
+    assert!(open <= 40, "{open}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_log_leaves_descriptors_for_the_time_that_snapshots_take() {
+async fn the_log_leaves_inodes_for_the_time_that_snapshots_take() {
     // Fifteen are for snapshots, and two thirds of the others are 100. Copies of short logs come on top.
     let cluster = four_shards(165, MemoryDisk::rule_out_quota).await;
     let (_, segments) = snapshots_and_segments(&cluster).await;
@@ -79,7 +85,7 @@ async fn the_log_leaves_descriptors_for_the_time_that_snapshots_take() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_snapshots_hurry_before_the_log_runs_out_of_descriptors() {
+async fn slow_snapshots_hurry_before_the_log_runs_out_of_inodes() {
     for (files, hurry) in [(165, true), (1_000, false)] {
         let cluster = four_shards(files, MemoryDisk::rule_out_quota).await;
         let pause = &cluster.places[0].hang.pause;
@@ -114,12 +120,15 @@ async fn a_longer_log_stands_in_for_damaged_snapshots() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_log_stays_short_where_its_room_is_not_known() {
+async fn the_log_stays_short_where_its_room_is_not_known_or_not_allowed() {
     let under_quota = four_shards(1_000, |_| {}).await;
     let unseen = four_shards(1_000, MemoryDisk::rule_out_quota).await;
     unseen.places[0].disk.hide_space(true);
     publish(&unseen, 0, 100).await;
-    for cluster in [under_quota, unseen] {
+    let forbidden = four_shards(1_000, MemoryDisk::rule_out_quota).await;
+    forbidden.replica(0).allow_open_files(0);
+    publish(&forbidden, 0, 100).await;
+    for cluster in [under_quota, unseen, forbidden] {
         let (_, segments) = snapshots_and_segments(&cluster).await;
         assert!(segments <= SHORT, "{segments}");
     }

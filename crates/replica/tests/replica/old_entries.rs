@@ -106,3 +106,56 @@ async fn old_entries_are_copied_once_however_slow_the_disk_is() {
     cluster.publish(0, 1).await;
     assert_eq!(addresses_in_log(&cluster), before);
 }
+
+#[tokio::test(start_paused = true)]
+async fn what_a_follower_lacks_of_closed_files_waits_for_a_descriptor() {
+    let mut cluster = Cluster::new(3, 314);
+    (cluster.shards, cluster.keeping.segment_bytes) = (1, 64 * 1024);
+    cluster.start_all().await;
+    for index in 0..3 {
+        cluster.served(index).await;
+    }
+    let leader = cluster.leader().await;
+    let behind = (leader + 1) % 3;
+    let (from, to) = (cluster.address(leader), cluster.address(behind));
+    cluster.net.cut(&from, &to);
+    // A file each; more than stay open, and than Raft reads ahead.
+    for _ in 0..30 {
+        cluster.publish(leader, 200_000).await;
+    }
+    // They leave the memory.
+    sleep(Duration::from_secs(2)).await;
+    cluster.places[leader].disk.run_out_of_descriptors(true);
+    cluster.net.heal();
+    sleep(Duration::from_secs(15)).await;
+    cluster.assert_nobody_ended();
+    assert!(cluster.lacks(leader, behind).await > 0);
+    cluster.places[leader].disk.run_out_of_descriptors(false);
+    let catching_up = async {
+        while cluster.lacks(leader, behind).await > 0 {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    let caught_up = timeout(Duration::from_secs(1), catching_up).await;
+    caught_up.expect("it only waited for a descriptor");
+    assert!(cluster.snapshots(behind).is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_waits_for_a_descriptor() {
+    let mut cluster = Cluster::new(1, 315);
+    (cluster.shards, cluster.settings.retention.events_max) = (1, 5);
+    (cluster.keeping.snapshot_bytes, cluster.keeping.log_entries) = (100_000, 2);
+    cluster.start(0).await;
+    cluster.served(0).await;
+    cluster.places[0].disk.run_out_of_descriptors(true);
+    for _ in 0..20 {
+        cluster.publish(0, 50_000).await;
+    }
+    sleep(Duration::from_secs(15)).await;
+    cluster.assert_nobody_ended();
+    assert!(cluster.snapshots(0).is_empty());
+    cluster.places[0].disk.run_out_of_descriptors(false);
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(cluster.snapshots(0).len(), 1);
+}

@@ -14,6 +14,7 @@ use halley_env::{Clock, DiskFile};
 use super::{
     Done, GroupId,
     change::{self, Change},
+    files::{Held, OPEN_MAX, Opener},
     frame::{self, ALIGN, End, FRAME_HEAD, Kind, SEGMENT_HEAD},
     index::Place,
     keeper::Keeper,
@@ -168,16 +169,17 @@ impl Committer {
             };
             let places = held.head.held().filter_map(|index| held.place(index));
             let found = places
-                .map(|place| (place, state.file_of(place)))
+                .map(|place| (place, state.file_of(place.segment.into())))
                 .collect::<Vec<_>>();
             (held.head.first, found)
         };
-        match found
+        let mut opener = self.shared.folder.opener();
+        let read = found
             .into_iter()
-            .map(read_one)
+            .map(move |(place, held)| read_one(&mut opener, place, &held))
             .inspect(|_| self.shared.note_progress())
-            .collect::<io::Result<Vec<_>>>()
-        {
+            .collect::<io::Result<Vec<_>>>();
+        match read {
             Ok(entries) => self.append(group, first, &entries, true),
             Err(error) => {
                 tracing::warn!(%error, group = group.0, "entries cannot be copied forward");
@@ -263,7 +265,7 @@ impl Committer {
         let mark = frame::mark(Kind::Roll, number, old, end);
         write_synced(&*self.tail.file, &mark, old.offset, clock)?;
         self.shared.note_progress();
-        self.shared.state().files.insert(segment, Arc::clone(&file));
+        self.hold_open(segment, &file);
         self.tail = Tail {
             file,
             length,
@@ -271,9 +273,18 @@ impl Committer {
             number: number + 1,
         };
         let old = segment.checked_sub(CACHED_SEGMENTS + 1);
-        keeper.uncache(old.and_then(|old| self.shared.state().files.get(&old).cloned()));
+        keeper.uncache(old.and_then(|old| self.shared.state().file_of(old)));
         keeper.want(segment + 1);
         Ok(())
+    }
+
+    /// Takes the newest `segment` among the open ones, in the place of the oldest.
+    fn hold_open(&self, segment: u64, file: &Arc<dyn DiskFile>) {
+        let mut state = self.shared.state();
+        state.files.insert(segment, Some(Arc::clone(file)));
+        let oldest = state.files.get_mut(&segment.saturating_sub(OPEN_MAX));
+        let _closed_without_the_lock = oldest.and_then(Option::take);
+        drop(state);
     }
 
     /// Writes the mark of a clean end.
@@ -331,8 +342,8 @@ pub(super) fn checkpoint(
     start
 }
 
-fn read_one((place, file): (Place, Option<Arc<dyn DiskFile>>)) -> io::Result<Bytes> {
-    let file = file.ok_or(io::ErrorKind::NotFound)?;
+fn read_one(opener: &mut Opener<'_>, place: Place, held: &Held) -> io::Result<Bytes> {
+    let file = opener.file(place.segment.into(), held)?;
     let entries = reading::read_places(&*file, &[place])?;
     entries
         .into_iter()

@@ -19,8 +19,9 @@ use std::{
 use halley_env::{Disk, DiskFile, Spawn, Worker, is_full, is_out_of_descriptors};
 
 use super::{
+    files::{Files, Folder, Held},
     segment,
-    shared::{Files, Shared, Unused},
+    shared::{Shared, Unused},
 };
 use crate::removed;
 
@@ -60,8 +61,24 @@ pub(super) struct Desk {
     begun: AtomicU64,
 }
 
-/// A segment that is to be removed: its number, and its file where that is to be freed in steps.
-type Unneeded = (u64, Option<Arc<dyn DiskFile>>);
+/// A segment that is to be removed.
+#[derive(Debug)]
+struct Unneeded {
+    number: u64,
+    file: Held,
+    /// Whether its space is freed in steps, which takes an open file.
+    in_steps: bool,
+}
+
+impl Unneeded {
+    const fn at_once(number: u64) -> Self {
+        Self {
+            number,
+            file: None,
+            in_steps: false,
+        }
+    }
+}
 
 #[derive(Debug, Default)]
 struct Spare {
@@ -82,14 +99,9 @@ struct Making {
 }
 
 impl Keeper {
-    /// Starts a keeper of the segments in `directory`, who tells `shared` what fails.
-    pub(super) fn start(
-        disk: Arc<dyn Disk>,
-        spawn: &dyn Spawn,
-        directory: PathBuf,
-        segment_bytes: u64,
-        shared: Arc<Shared>,
-    ) -> Self {
+    /// Starts a keeper of the segments of `shared`, which is told what fails.
+    pub(super) fn start(spawn: &dyn Spawn, segment_bytes: u64, shared: Arc<Shared>) -> Self {
+        let Folder { disk, directory } = shared.folder.clone();
         let desk = Arc::new(Desk {
             disk,
             directory,
@@ -136,7 +148,11 @@ impl Keeper {
     /// Asks for these segments, the oldest first, to be removed.
     pub(super) fn remove(&self, files: Files) {
         if !files.is_empty() {
-            let unneeded = files.into_iter().map(|(number, file)| (number, Some(file)));
+            let unneeded = files.into_iter().map(|(number, file)| Unneeded {
+                number,
+                file,
+                in_steps: true,
+            });
             self.desk.remove().extend(unneeded);
             self.worker.wake();
         }
@@ -288,21 +304,33 @@ impl Desk {
 
     /// Closes the segments that wait for their removal. That is quick, since they have their names.
     fn close_unneeded(&self) {
-        self.remove().iter_mut().for_each(|(_, file)| *file = None);
+        for unneeded in &mut *self.remove() {
+            *unneeded = Unneeded::at_once(unneeded.number);
+        }
     }
 
     fn remove_old(&self, shared: &Shared) -> io::Result<()> {
         loop {
-            let Some((number, file)) = self.remove().pop_front() else {
+            let Some(Unneeded {
+                number,
+                file,
+                in_steps,
+            }) = self.remove().pop_front()
+            else {
                 self.begun.store(0, Ordering::Release);
                 return Ok(());
             };
+            let file = file.or_else(|| in_steps.then(|| shared.folder.open(number).ok())?);
             let path = segment::path(&self.directory, number);
             match segment::remove(&*self.disk, &self.directory, &path) {
                 Err(error) if is_out_of_descriptors(&error) => {
-                    tracing::warn!(%error, number, "a segment of the log is removed later");
-                    self.remove().push_front((number, None));
+                    self.remove().push_front(Unneeded::at_once(number));
                     self.close_unneeded();
+                    // Its own descriptor may be the one that is lacking.
+                    if file.is_some() {
+                        continue;
+                    }
+                    tracing::warn!(%error, number, "a segment of the log is removed later");
                     self.undone.store(true, Ordering::Release);
                     return Ok(());
                 }
@@ -328,35 +356,50 @@ fn finish(spare: &mut Spare, making: Making, length: u64) -> io::Result<Arc<dyn 
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use halley_env::{InlineSpawn, MemoryDisk};
 
     use super::{super::index::Index, *};
 
+    fn shared(disk: &Arc<MemoryDisk>, directory: &Path) -> Arc<Shared> {
+        let folder = Folder {
+            disk: disk.clone(),
+            directory: directory.into(),
+        };
+        Arc::new(Shared::new(
+            Index::default(),
+            folder,
+            Files::new(),
+            0,
+            Box::new(|_| ()),
+        ))
+    }
+
     #[tokio::test]
     async fn old_segments_go_at_once_only_while_the_log_runs_ahead_of_their_removal() {
         let (disk, directory) = (MemoryDisk::new(), PathBuf::from("/"));
-        let failed = Box::new(|error: &io::Error| panic!("the log failed: {error}"));
-        let shared = Arc::new(Shared::new(Index::default(), Files::new(), 0, failed));
-        let keeper = Keeper::start(disk.clone(), &InlineSpawn, directory.clone(), 4_096, shared);
+        let shared = shared(&disk, &directory);
+        let keeper = Keeper::start(&InlineSpawn, 4_096, Arc::clone(&shared));
         let most = BEGUN_WHILE_FREEING_MAX;
         for (begun, in_steps) in [(most, 1), (most + 1, 0), (most, 1)] {
             let (old, before) = (segment::path(&directory, 1), disk.freed());
-            keeper.remove(Files::from([(1, disk.open(&old).unwrap())]));
+            keeper.remove(Files::from([(1, Some(disk.open(&old).unwrap()))]));
             (0..begun).for_each(|number| keeper.want(2 + number));
             tokio::task::yield_now().await;
             assert_eq!(disk.freed() - before, in_steps, "{begun}");
             assert!(disk.files().iter().all(|(path, _)| *path != old));
         }
+        shared.health().unwrap();
     }
 
     #[tokio::test]
     async fn a_segment_that_cannot_be_removed_keeps_the_later_ones() {
         let (disk, directory) = (MemoryDisk::new(), PathBuf::from("/"));
-        let shared = Shared::new(Index::default(), Files::new(), 0, Box::new(|_| ()));
-        let (shared, path) = (Arc::new(shared), |number| segment::path(&directory, number));
-        let told = Arc::clone(&shared);
-        let keeper = Keeper::start(disk.clone(), &InlineSpawn, directory.clone(), 4_096, told);
-        let open = |number| (number, disk.open(&path(number)).unwrap());
+        let shared = shared(&disk, &directory);
+        let keeper = Keeper::start(&InlineSpawn, 4_096, Arc::clone(&shared));
+        let path = |number| segment::path(&directory, number);
+        let open = |number| (number, Some(disk.open(&path(number)).unwrap()));
         let (first, second) = (open(1), open(2));
         disk.remove(&path(1)).unwrap();
         disk.create_dir(&path(1)).unwrap();

@@ -2,13 +2,14 @@
 //!
 //! Invariant: bytes from the disk are given out only when their checksum is that of what was written.
 
-use std::{io, ops::Range, sync::Arc};
+use std::{io, ops::Range};
 
 use bytes::Bytes;
 use halley_env::DiskFile;
 
 use super::{
     GroupId,
+    files::{Folder, Held},
     index::Place,
     shared::{Shared, State},
 };
@@ -21,7 +22,7 @@ const APART_MAX: u32 = 4096;
 /// Where one entry can be had.
 enum Source {
     Memory(Bytes),
-    Disk(Arc<dyn DiskFile>, Place),
+    Disk(Held, Place),
 }
 
 /// The entries of `group` in `range`, up to `most` bytes but at least one.
@@ -36,7 +37,7 @@ pub(super) fn read(
 ) -> io::Result<Vec<Bytes>> {
     loop {
         let (first, sources) = sources(&shared.state(), group, range, most);
-        match fetch(&sources) {
+        match fetch(&shared.folder, &sources) {
             Ok(entries) => return Ok(entries),
             Err(error) => {
                 // An entry may have been purged or copied meanwhile, and its segment removed.
@@ -67,8 +68,7 @@ fn sources(state: &State, group: GroupId, range: &Range<u64>, most: usize) -> (u
                 let held = state.index.group(group);
                 let place = held.and_then(|held| held.place(index));
                 let place = place.expect("an entry that is not in memory is in the index");
-                let file = state.file_of(place);
-                Source::Disk(file.expect("a segment in use is open"), place)
+                Source::Disk(state.file_of(place.segment.into()), place)
             }
         });
     }
@@ -86,7 +86,8 @@ fn moved(state: &State, group: GroupId, first: u64, sources: &[Source]) -> bool 
         })
 }
 
-fn fetch(sources: &[Source]) -> io::Result<Vec<Bytes>> {
+fn fetch(folder: &Folder, sources: &[Source]) -> io::Result<Vec<Bytes>> {
+    let mut opener = folder.opener();
     let mut entries = Vec::with_capacity(sources.len());
     let mut at = 0;
     while let Some(source) = sources.get(at) {
@@ -95,7 +96,7 @@ fn fetch(sources: &[Source]) -> io::Result<Vec<Bytes>> {
                 entries.push(entry.clone());
                 at += 1;
             }
-            Source::Disk(file, first) => {
+            Source::Disk(held, first) => {
                 let mut run = vec![*first];
                 for source in &sources[at + 1..] {
                     match source {
@@ -103,7 +104,8 @@ fn fetch(sources: &[Source]) -> io::Result<Vec<Bytes>> {
                         Source::Disk(..) | Source::Memory(_) => break,
                     }
                 }
-                entries.extend(read_places(&**file, &run)?);
+                let file = opener.file(first.segment.into(), held)?;
+                entries.extend(read_places(&*file, &run)?);
                 at += run.len();
             }
         }

@@ -2,19 +2,17 @@
 //!
 //! Invariant: what a reader has accepted is durable, and what it has given up is gone, before anything is added.
 
-use std::{collections::BTreeMap, io, path::Path, sync::Arc};
+use std::{io, path::Path, sync::Arc};
 
-use halley_env::{Disk, DiskFile};
+use halley_env::Disk;
 
 use super::{
     committer::{self, Tail},
+    files::{Files, Folder, OPEN_MAX},
     frame::{self, End, SEGMENT_HEAD},
     recover::{Recovered, Repairs},
     segment,
 };
-
-/// Files of the segments in use, by number.
-pub(super) type Files = BTreeMap<u64, Arc<dyn DiskFile>>;
 
 /// Begins a log. Its first segment gets its name only once it is complete: a first segment without a readable
 /// start is never a log that was only begun.
@@ -52,23 +50,21 @@ pub(super) fn begin(disk: &dyn Disk, directory: &Path, length: u64) -> io::Resul
         end,
         number: 2,
     };
-    Ok((BTreeMap::from([(1, file)]), tail))
+    Ok((Files::from([(1, Some(file))]), tail))
 }
 
-/// Makes good what `found` says, and opens its files.
+/// Makes good what `found` says, and opens its newest files.
 ///
 /// # Errors
 /// What the operating system says.
-pub(super) fn make_good(
-    disk: &dyn Disk,
-    directory: &Path,
-    found: &Recovered,
-) -> io::Result<(Files, Tail)> {
+pub(super) fn make_good(folder: &Folder, found: &Recovered) -> io::Result<(Files, Tail)> {
+    let Folder { disk, directory } = folder;
     let mut files = Files::new();
     for &number in &found.segments {
-        files.insert(number, disk.open(&segment::path(directory, number))?);
+        let is_new = number + OPEN_MAX > found.end.segment;
+        files.insert(number, is_new.then(|| folder.open(number)).transpose()?);
     }
-    let file = |number: u64| files.get(&number).expect("a segment in use is open");
+    let file = |number: u64| files[&number].as_ref().expect("the newest two are open");
     let Repairs {
         unused,
         roll,

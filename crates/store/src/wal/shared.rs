@@ -12,17 +12,14 @@ use std::{
 };
 
 use bytes::Bytes;
-use halley_env::DiskFile;
 
 use super::{
     Done, GroupId, GroupState, Slot,
     change::Change,
-    index::{Group, Index, Place},
+    files::{Files, Folder, Held},
+    index::{Group, Index},
     live::Live,
 };
-
-/// Open segments by their numbers.
-pub(super) type Files = BTreeMap<u64, Arc<dyn DiskFile>>;
 
 /// What was handed in and waits to be written.
 pub(super) struct Op {
@@ -85,6 +82,7 @@ impl Unused {
 /// The state under its lock, and who is told of a failure.
 pub(super) struct Shared {
     state: Mutex<State>,
+    pub(super) folder: Folder,
     progress: AtomicU64,
     pub(super) unused: Arc<Unused>,
     cache_bytes: usize,
@@ -112,6 +110,7 @@ fn closed() -> io::Error {
 impl Shared {
     pub(super) fn new(
         index: Index,
+        folder: Folder,
         files: Files,
         cache_bytes: usize,
         failed: Box<dyn Fn(&io::Error) + Send + Sync>,
@@ -126,6 +125,7 @@ impl Shared {
         };
         Self {
             state: Mutex::new(state),
+            folder,
             progress: AtomicU64::new(0),
             unused: Arc::default(),
             cache_bytes,
@@ -292,9 +292,9 @@ impl Shared {
 }
 
 impl State {
-    /// The file that `place` lies in.
-    pub(super) fn file_of(&self, place: Place) -> Option<Arc<dyn DiskFile>> {
-        self.files.get(&u64::from(place.segment)).cloned()
+    /// The file of `segment`, if it is open.
+    pub(super) fn file_of(&self, segment: u64) -> Held {
+        self.files.get(&segment).cloned().flatten()
     }
 
     /// What callers are told about `group`.

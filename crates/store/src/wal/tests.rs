@@ -1,5 +1,6 @@
 //! Tests of the log, and what they share.
 
+mod closed;
 mod conformance;
 mod crashes;
 mod damage;
@@ -172,7 +173,7 @@ async fn old_segments_are_freed_in_steps_unless_they_are_being_read() {
     for index in 0..8 {
         put(&wal, A, index..index + 1, ENTRY).await;
     }
-    let being_read = Arc::clone(&wal.inner.shared.state().files[&2]);
+    let being_read = wal.inner.shared.state().file_of(2).unwrap();
     purge(&wal, A, 4, "five segments").await;
     tokio::task::yield_now().await;
     assert_eq!((disk.freed(), being_read.length().unwrap()), (4, 64 * 1024));

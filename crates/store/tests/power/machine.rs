@@ -139,6 +139,10 @@ impl Disk for Unsynced {
         Ok(Arc::new(UnsyncedFile(SystemDisk.open(path)?)))
     }
 
+    fn open_existing(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        Ok(Arc::new(UnsyncedFile(SystemDisk.open_existing(path)?)))
+    }
+
     fn list(&self, directory: &Path) -> io::Result<Vec<PathBuf>> {
         SystemDisk.list(directory)
     }

@@ -1,6 +1,6 @@
 //! openraft's own suite of log and state storage, over the write-ahead log on a disk in memory.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use halley_env::{Disk, InlineSpawn, MemoryDisk};
 use halley_store::{GroupId, Snapshots, Wal, WalConfig};
@@ -10,6 +10,7 @@ use openraft::{
     testing::log::{StoreBuilder, Suite},
     vote::RaftLeaderId as _,
 };
+use tokio::time::Instant;
 
 use super::GroupLog;
 use crate::{
@@ -149,4 +150,42 @@ async fn a_log_that_agrees_with_its_snapshot_keeps_everything() {
     appended.expect("entries in order");
     log.yield_to(place(4)).expect("reads");
     assert_eq!(log.kept().expect("reads").len(), 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_waits_ten_seconds_for_a_descriptor_to_read_its_old_entries() {
+    let disk = MemoryDisk::new();
+    let config = WalConfig {
+        directory: "/log".into(),
+        segment_bytes: 4_096,
+        cache_bytes: 0,
+    };
+    let wal = Wal::open(disk.clone(), &InlineSpawn, config, Box::new(|_| ()));
+    let wal = wal.expect("a new log opens");
+    let mut log = GroupLog::new(wal.clone(), GROUP);
+    let founders = [crate::identity::NodeId::new(1).expect("an id")].into();
+    log.begin_with(&founders).await.expect("it begins");
+    let (report, durable) = super::report();
+    let others = vec![vec![0; 3_000].into(); 20];
+    wal.append(GroupId(4), 0, others, report).expect("they fit");
+    durable.await.expect("they are written");
+
+    disk.run_out_of_descriptors(true);
+    let began = Instant::now();
+    let error = log.try_get_log_entries(0..1).await.expect_err("no file");
+    assert!(halley_env::is_out_of_descriptors(&error), "{error}");
+    assert_eq!(began.elapsed(), Duration::from_millis(9_900));
+
+    let freed = async {
+        tokio::time::sleep(Duration::from_secs(9)).await;
+        disk.run_out_of_descriptors(false);
+    };
+    let mut reader = log.clone();
+    let (read, truncated, ()) = tokio::join!(
+        reader.try_get_log_entries(0..1),
+        log.truncate_after(Some(LogId::new(LeaderId::new(0, 1), 0))),
+        freed
+    );
+    assert_eq!(read.expect("it has waited").len(), 1);
+    truncated.expect("it has waited");
 }

@@ -1,6 +1,6 @@
 //! Writes a group's own snapshots.
 //!
-//! Invariant: one that finds no room ends nothing and keeps nothing. The next try is of the state as it is then, which may be smaller.
+//! Invariant: one that finds no room or no descriptor ends nothing and keeps nothing. The next try is of the state as it is then, which may be smaller.
 
 use std::{
     io,
@@ -8,9 +8,10 @@ use std::{
         Arc, Weak,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
-use halley_env::{Spawn, is_full};
+use halley_env::{Spawn, is_full, is_out_of_descriptors};
 use halley_store::{GroupId, SnapshotFile, Snapshots};
 use openraft::{RaftSnapshotBuilder, storage::Snapshot, type_config::TypeConfigExt as _};
 
@@ -173,6 +174,17 @@ impl Builder {
         }
     }
 
+    /// What stands for a snapshot that was not written. An error would end Raft; one that is no newer than its own, it ignores.
+    async fn none_after(&self, pause: Duration) -> RaftSnapshot {
+        self.room.is_pausing.store(true, Ordering::Relaxed);
+        Types::sleep(pause).await;
+        self.room.is_pausing.store(false, Ordering::Relaxed);
+        Snapshot {
+            meta: SnapshotMeta::default(),
+            snapshot: SnapshotData::default(),
+        }
+    }
+
     async fn write(&self, frozen: Box<dyn Frozen>) -> io::Result<SnapshotFile> {
         let head = message::encode(&SnapshotForm::from(&self.meta));
         let index = self.meta.last_log_id.map_or(0, |last| last.index);
@@ -227,14 +239,11 @@ impl RaftSnapshotBuilder<Types> for Builder {
                 tracing::warn!(%error, group = self.group.0, "a snapshot waits for room");
                 let before = self.room.failures.fetch_add(1, Ordering::Relaxed);
                 let pause = limits::SNAPSHOT_AGAIN * 2_u32.saturating_pow(before);
-                self.room.is_pausing.store(true, Ordering::Relaxed);
-                Types::sleep(pause.min(limits::SNAPSHOT_AGAIN_MAX)).await;
-                self.room.is_pausing.store(false, Ordering::Relaxed);
-                // An error would end Raft. A snapshot that is no newer than the one it has, it ignores.
-                Ok(Snapshot {
-                    meta: SnapshotMeta::default(),
-                    snapshot: SnapshotData::default(),
-                })
+                Ok(self.none_after(pause.min(limits::SNAPSHOT_AGAIN_MAX)).await)
+            }
+            Err(error) if is_out_of_descriptors(&error) && self.wanted.strong_count() > 0 => {
+                tracing::warn!(%error, group = self.group.0, "a snapshot is written later");
+                Ok(self.none_after(limits::SNAPSHOT_AGAIN).await)
             }
             Err(error) => Err(error),
         }

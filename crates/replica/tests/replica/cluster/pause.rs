@@ -130,6 +130,10 @@ impl Disk for PausingDisk {
         })
     }
 
+    fn open_existing(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        self.0.open_existing(path)
+    }
+
     fn list(&self, directory: &Path) -> io::Result<Vec<PathBuf>> {
         self.0.list(directory)
     }
@@ -152,6 +156,10 @@ impl Disk for PausingDisk {
 
     fn space(&self, directory: &Path) -> io::Result<Space> {
         self.0.space(directory)
+    }
+
+    fn files(&self, directory: &Path) -> io::Result<Option<Space>> {
+        Disk::files(&*self.0, directory)
     }
 
     fn may_have_quota(&self, directory: &Path) -> bool {
