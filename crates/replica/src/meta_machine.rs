@@ -69,7 +69,16 @@ impl Machine for MetaMachine {
         Box::new(FrozenMeta(self.state().encode()))
     }
 
-    fn restore(&self, content: Bytes) -> Result<(), Malformed> {
+    fn restore(
+        &self,
+        length: u64,
+        content: &mut dyn Iterator<Item = Bytes>,
+    ) -> Result<(), Malformed> {
+        let content = Bytes::from(content.collect::<Vec<_>>().concat());
+        if content.len() as u64 != length {
+            let reason = format!("it has {} of {length} bytes", content.len());
+            return Err(Malformed::new("snapshot of the cluster's state", reason));
+        }
         let restored = Meta::decode(&content)?;
         *self.state() = restored;
         self.moved.notify_waiters();

@@ -59,8 +59,12 @@ impl Machine for ShardMachine {
         Box::new(FrozenShard(self.source.with(|feed| feed.shard().clone())))
     }
 
-    fn restore(&self, content: Bytes) -> Result<(), Malformed> {
-        let shard = codec::decode_snapshot(&content)
+    fn restore(
+        &self,
+        length: u64,
+        content: &mut dyn Iterator<Item = Bytes>,
+    ) -> Result<(), Malformed> {
+        let shard = codec::read_snapshot(length, content)
             .map_err(|error| Malformed::new("snapshot of a shard", error))?;
         drop(self.source.change(|feed| feed.exchange(shard)));
         Ok(())

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use halley_shard::{
     ChannelName, Command, Content, IdempotencyKey, Origin, ProducerId, Publication, Retention,
     Settings, Shard, Stamp, Time,
-    codec::{decode_snapshot, encode_snapshot},
+    codec::{encode_snapshot, read_snapshot},
 };
 use proptest::{collection::vec, prelude::*, test_runner::Config};
 
@@ -134,7 +134,9 @@ proptest! {
                 frozen.push((shared.clone(), snapshot(&alone)));
             }
             if step.restore {
-                shared = decode_snapshot(&snapshot(&shared)).unwrap();
+                let bytes = snapshot(&shared);
+                let pieces = bytes.chunks(1 + step.size).map(Bytes::copy_from_slice);
+                shared = read_snapshot(bytes.len() as u64, pieces).unwrap();
             }
             let (one, two) = (
                 alone.apply(Time::new(now), command(step)),

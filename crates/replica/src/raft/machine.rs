@@ -7,7 +7,7 @@ mod builder;
 
 use std::{fmt, io, sync::Arc};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt as _};
 use halley_env::Spawn;
 use halley_store::{GroupId, SnapshotFile, Snapshots};
@@ -37,11 +37,15 @@ pub(crate) trait Machine: Send + Sync + 'static {
     fn is_read(&self) -> bool;
     /// A view of the state that later entries do not change; cheap.
     fn freeze(&self) -> Box<dyn Frozen>;
-    /// Puts the state of a snapshot's content in place. May take long.
+    /// Puts the state of a snapshot's content, `length` bytes in pieces, in place. May take long.
     ///
     /// # Errors
     /// [`Malformed`]; the state is as before then.
-    fn restore(&self, content: Bytes) -> Result<(), Malformed>;
+    fn restore(
+        &self,
+        length: u64,
+        content: &mut dyn Iterator<Item = Bytes>,
+    ) -> Result<(), Malformed>;
 }
 
 /// A frozen state, to be written.
@@ -203,8 +207,7 @@ impl RaftStateMachine<Types> for GroupState {
         let machine = Arc::clone(&self.machine);
         let (group, snapshots) = (self.group, self.snapshots.clone());
         away(self.spawn.as_ref(), move || {
-            let content = whole(&snapshot)?;
-            machine.restore(content.clone()).map_err(io::Error::from)?;
+            restore(machine.as_ref(), &snapshot)?;
             // One that came over the network counts from here on. What of the log it speaks against is gone by now.
             snapshots.install(group, &snapshot)?;
             // Raft may hand in one that lies elsewhere.
@@ -212,8 +215,8 @@ impl RaftStateMachine<Types> for GroupState {
                 .newest(group)
                 .is_none_or(|own| own.index < snapshot.index)
             {
-                let mut writer = snapshots.create(group, snapshot.index, snapshot.head)?;
-                writer.write(&content)?;
+                let mut writer = snapshots.create(group, snapshot.index, snapshot.head.clone())?;
+                pieces(&snapshot).try_for_each(|piece| writer.write(&piece?))?;
                 writer.finish()?;
             }
             Ok::<_, io::Error>(())
@@ -239,14 +242,21 @@ pub(crate) fn described(snapshot: SnapshotFile) -> io::Result<RaftSnapshot> {
     })
 }
 
-fn whole(snapshot: &SnapshotFile) -> io::Result<Bytes> {
-    let mut content = BytesMut::new();
-    loop {
-        let at = u64::try_from(content.len()).expect("a length fits");
-        let more = snapshot.read(at, limits::READ_BYTES)?;
-        if more.is_empty() {
-            return Ok(content.freeze());
-        }
-        content.extend_from_slice(&more);
-    }
+/// Gives `machine` the state of a snapshot; where that cannot be read to its end, it keeps its own.
+fn restore(machine: &dyn Machine, snapshot: &SnapshotFile) -> io::Result<()> {
+    let mut unread = None;
+    let read = |piece: io::Result<Bytes>| piece.map_err(|error| unread = Some(error)).ok();
+    let restored = machine.restore(
+        snapshot.length,
+        &mut pieces(snapshot).map_while(read).fuse(),
+    );
+    unread.map_or_else(|| Ok(restored?), Err)
+}
+
+fn pieces(snapshot: &SnapshotFile) -> impl Iterator<Item = io::Result<Bytes>> {
+    let mut at = 0;
+    std::iter::from_fn(move || {
+        let piece = (at < snapshot.length).then(|| snapshot.read(at, limits::READ_BYTES))?;
+        Some(piece.inspect(|piece| at += piece.len() as u64))
+    })
 }

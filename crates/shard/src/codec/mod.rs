@@ -16,6 +16,7 @@ mod change_list;
 mod command;
 mod entry;
 mod event;
+mod pieces;
 mod position;
 mod primitive;
 mod publish;
@@ -37,7 +38,7 @@ pub use command::{check_command, decode_command, encode_command, encode_sessions
 pub use entry::{Part, decode_entry, encode_entry, encode_entry_of, read_entry};
 pub use publish::{count_publishes, encode_publishes, is_publish};
 pub use reply::{decode_reply, encode_replies, encode_reply};
-pub use restore::decode_snapshot;
+pub use restore::{decode_snapshot, read_snapshot};
 pub use snapshot::encode_snapshot;
 
 /// Bytes that are none of ours, or of a version that this program does not know.

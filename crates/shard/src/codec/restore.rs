@@ -3,15 +3,15 @@
 //! Invariant: what comes back has every invariant that the state's own code relies on, whatever the bytes
 //! claim; a snapshot of the result is the same bytes again.
 
-use std::sync::Arc;
+use std::{iter, sync::Arc};
 
-use bytes::{Buf, Bytes};
-use xxhash_rust::xxh3::xxh3_64;
+use bytes::Bytes;
 
 use super::{
     Codec, DecodeError, Form,
     event::take_event_content,
-    primitive::{reserve, take_count, take_fixed, take_flag, take_number},
+    pieces::{CHECKSUM_BYTES, Pieces},
+    primitive::{take_count, take_fixed, take_flag, take_number},
     sessions::take_sessions,
 };
 use crate::{
@@ -25,8 +25,6 @@ use crate::{
     windows::{Tombstone, Tombstones},
 };
 
-/// Bytes of the checksum at the end.
-const CHECKSUM_BYTES: usize = 8;
 /// Events and channels that are read before those channels are inserted, all at once. A channel's entry is about as large as an
 /// event and stays when its events expire: if entries were allocated among events, each would keep a page of the allocator.
 const READ_AHEAD: usize = 65_536;
@@ -37,44 +35,67 @@ const READ_AHEAD: usize = 65_536;
 ///
 /// [`DecodeError`] for damaged bytes and anything that [`super::encode_snapshot`] does not make.
 pub fn decode_snapshot(bytes: &Bytes) -> Result<Shard, DecodeError> {
+    read_snapshot(bytes.len() as u64, iter::once(bytes.clone()))
+}
+
+/// The same of a snapshot of `length` bytes that come in `pieces`, cut anywhere. Each is let go once it has been read.
+///
+/// # Errors
+///
+/// As there; also when the pieces end before that length.
+pub fn read_snapshot(
+    length: u64,
+    pieces: impl Iterator<Item = Bytes>,
+) -> Result<Shard, DecodeError> {
+    read(length, &mut pieces.filter(|piece| !piece.is_empty()))
+}
+
+fn read(length: u64, pieces: &mut dyn Iterator<Item = Bytes>) -> Result<Shard, DecodeError> {
     let what = Form::SNAPSHOT.what;
-    let mut input = bytes.clone();
+    let first = pieces.next().unwrap_or_default();
     let later = [Form::SNAPSHOT_2, Form::SNAPSHOT_3];
     let later = later
         .into_iter()
-        .find(|form| input.first() == Some(&form.version));
+        .find(|form| first.first() == Some(&form.version));
     let form = later.unwrap_or(Form::SNAPSHOT);
     // A newer version says so, rather than being called damaged.
-    form.open(&mut input)?;
-    let end = input
-        .len()
-        .checked_sub(CHECKSUM_BYTES)
-        .ok_or(DecodeError::Ended { what })?;
-    let found = input.split_off(end).get_u64_le();
-    let computed = xxh3_64(&bytes[..bytes.len() - CHECKSUM_BYTES]);
-    if found != computed {
-        return Err(DecodeError::Checksum {
-            what,
-            found,
-            computed,
-        });
+    form.open(&mut &first[..])?;
+    if length <= CHECKSUM_BYTES {
+        return Err(DecodeError::Ended { what });
     }
-    let mut shard = take_shard(&mut input, later.is_some())?;
+    let mut pieces = iter::once(first).chain(pieces);
+    let mut input = Pieces::new(length - CHECKSUM_BYTES, &mut pieces);
+    let shard = take_all(&mut input, form);
+    // Damage says so, whatever it has made of the bytes.
+    input.verify(what)?;
+    shard
+}
+
+fn take_all(input: &mut Pieces<'_>, form: Form) -> Result<Shard, DecodeError> {
+    input.take(|input| form.open(input))?;
+    let whole = form.version != Form::SNAPSHOT.version;
+    let mut shard = take_shard(input, whole)?;
     let has_sessions = form.version == Form::SNAPSHOT_3.version;
     ensure(
         has_sessions == (shard.level >= level::SESSIONS),
         "feature level",
     )?;
     if has_sessions {
-        take_sessions(&mut input, &mut shard.sessions)?;
+        take_sessions(input, &mut shard.sessions)?;
     }
     let head = shard.windows.head();
     shard.sessions.begin_at(head);
-    form.close(&input)?;
-    Ok(shard)
+    match input.left() {
+        0 => Ok(shard),
+        bytes => Err(DecodeError::Trailing {
+            what: form.what,
+            bytes,
+        }),
+    }
 }
 
-fn take_shard(input: &mut Bytes, whole: bool) -> Result<Shard, DecodeError> {
+/// What stands before the channels.
+fn take_head(input: &mut Bytes, whole: bool) -> Result<Shard, DecodeError> {
     let above_first = whole.then(|| take_above_first(input)).transpose()?;
     let mut shard = Shard::new(Settings::take(input)?);
     if let Some((level, shares, ahead_ms)) = above_first {
@@ -87,6 +108,11 @@ fn take_shard(input: &mut Bytes, whole: bool) -> Result<Shard, DecodeError> {
     let head = Revision::take(input)?;
     shard.windows.advance(head);
     shard.windows.forget(Forgotten::take(input)?);
+    Ok(shard)
+}
+
+fn take_shard(input: &mut Pieces<'_>, whole: bool) -> Result<Shard, DecodeError> {
+    let mut shard = input.take(|input| take_head(input, whole))?;
     take_channels(input, &mut shard)?;
     take_tombstones(input, &mut shard)?;
     take_keys(input, &mut shard, whole)?;
@@ -117,19 +143,19 @@ fn take_above_first(input: &mut Bytes) -> Result<(u32, Shares, u64), DecodeError
     ))
 }
 
-fn take_channels(input: &mut Bytes, shard: &mut Shard) -> Result<(), DecodeError> {
-    let count = take_count(input, "channels")?;
+fn take_channels(input: &mut Pieces<'_>, shard: &mut Shard) -> Result<(), DecodeError> {
+    let count = input.count("channels")?;
     let (mut events, mut floors, mut last) = (0, 0, None);
     let (mut read, mut ahead) = (Vec::new(), 0);
     for left in (0..count).rev() {
-        let name = ChannelName::take(input)?;
+        let name = input.take(ChannelName::take)?;
         let place = (name.hash64(), name.clone());
         ensure(
             last.as_ref().is_none_or(|last| *last < place),
             "order of channels",
         )?;
         last = Some(place);
-        let floor = Floor::take(input)?;
+        let floor = input.take(Floor::take)?;
         let window = take_events(input, &name, floor, shard.windows.head())?;
         events += window.len();
         ahead += window.len() + 1;
@@ -165,36 +191,40 @@ fn is_new_floor(shard: &Shard, floor: Floor) -> bool {
 }
 
 fn take_events(
-    input: &mut Bytes,
+    input: &mut Pieces<'_>,
     name: &ChannelName,
     floor: Floor,
     head: Revision,
 ) -> Result<Vec<Arc<Event>>, DecodeError> {
-    let count = take_count(input, "events")?;
-    let mut events = reserve(count, input);
-    let (mut offset, mut revision, mut time) = (floor.offset.get(), floor.revision.get(), 0);
+    let count = input.count("events")?;
+    let mut events = Vec::with_capacity(count.min(input.left() / size_of::<Arc<Event>>()));
+    let (mut offset, mut revision, mut time) = (floor.offset, floor.revision, Time::new(0));
     ensure(floor.revision <= head, "floor")?;
     for _ in 0..count {
-        offset = later(offset, 1, "offset")?;
-        revision = rising(revision, take_number(input, "revision")?, "revision")?;
-        ensure(revision <= head.get(), "revision")?;
-        time = later(time, take_number(input, "time")?, "time")?;
-        let place = Place {
-            channel: name.clone(),
-            offset: Offset::new(offset),
-            revision: Revision::new(revision),
-            time: Time::new(time),
-            recreated: take_flag(input, "recreated")?,
-        };
-        events.push(Arc::new(take_event_content(input, place)?));
+        let event = input.take(|input| {
+            let offset = later(offset.get(), 1, "offset")?;
+            let revision = rising(revision.get(), take_number(input, "revision")?, "revision")?;
+            ensure(revision <= head.get(), "revision")?;
+            let time = later(time.get(), take_number(input, "time")?, "time")?;
+            let place = Place {
+                channel: name.clone(),
+                offset: Offset::new(offset),
+                revision: Revision::new(revision),
+                time: Time::new(time),
+                recreated: take_flag(input, "recreated")?,
+            };
+            take_event_content(input, place)
+        })?;
+        (offset, revision, time) = (event.offset(), event.revision(), event.time());
+        events.push(Arc::new(event));
     }
     Ok(events)
 }
 
-fn take_tombstones(input: &mut Bytes, shard: &mut Shard) -> Result<(), DecodeError> {
+fn take_tombstones(input: &mut Pieces<'_>, shard: &mut Shard) -> Result<(), DecodeError> {
     const WHAT: &str = "tombstones";
-    shard.graves.made = take_number(input, WHAT)?;
-    let count = take_count(input, WHAT)?;
+    shard.graves.made = input.take(|input| take_number(input, WHAT))?;
+    let count = input.count(WHAT)?;
     let Tombstones::All(stones) = shard.windows.tombstones_mut() else {
         unreachable!("a shard's copy is a complete one");
     };
@@ -202,13 +232,13 @@ fn take_tombstones(input: &mut Bytes, shard: &mut Shard) -> Result<(), DecodeErr
     for _ in 0..count {
         age = rising(
             age,
-            take_number(input, "age of a tombstone")?,
+            input.take(|input| take_number(input, "age of a tombstone"))?,
             "age of a tombstone",
         )?;
-        let hash = take_fixed(input, "hash of a tombstone")?;
+        let hash = input.take(|input| take_fixed(input, "hash of a tombstone"))?;
         let stone = Tombstone {
             hash,
-            floor: Floor::take(input)?,
+            floor: input.take(Floor::take)?,
             age,
         };
         ensure(stones.insert(stone).is_none(), "hash of a tombstone")?;
@@ -217,29 +247,35 @@ fn take_tombstones(input: &mut Bytes, shard: &mut Shard) -> Result<(), DecodeErr
     ensure(age <= shard.graves.made, "age of a tombstone")
 }
 
-fn take_keys(input: &mut Bytes, shard: &mut Shard, whole: bool) -> Result<(), DecodeError> {
+fn take_keys(input: &mut Pieces<'_>, shard: &mut Shard, whole: bool) -> Result<(), DecodeError> {
     let mut last = 0;
-    for _ in 0..take_count(input, "keys")? {
-        let IdempotencyKey { scope, key } = IdempotencyKey::take(input)?;
-        let id = KeyId::new((&scope, &key), ChannelName::take(input)?);
-        let (low, high) = (
-            take_fixed(input, "fingerprint")?,
-            take_fixed(input, "fingerprint")?,
-        );
-        let published = Published::take(input)?;
-        ensure(published.revision.get() > last, "order of keys")?;
+    for _ in 0..input.count("keys")? {
+        let (client, id, fingerprint, published) = input.take(|input| {
+            let IdempotencyKey { scope, key } = IdempotencyKey::take(input)?;
+            let id = KeyId::new((&scope, &key), ChannelName::take(input)?);
+            let (low, high) = (
+                take_fixed(input, "fingerprint")?,
+                take_fixed(input, "fingerprint")?,
+            );
+            let published = Published::take(input)?;
+            ensure(published.revision.get() > last, "order of keys")?;
+            let fingerprint = u128::from(low) | u128::from(high) << 64;
+            Ok((take_client(input, whole)?, id, fingerprint, published))
+        })?;
         last = published.revision.get();
-        let client = take_client(input, whole)?;
-        let fingerprint = u128::from(low) | u128::from(high) << 64;
         shard.keys.put(client, id, fingerprint, published);
     }
     Ok(())
 }
 
-fn take_producers(input: &mut Bytes, shard: &mut Shard, whole: bool) -> Result<(), DecodeError> {
+fn take_producers(
+    input: &mut Pieces<'_>,
+    shard: &mut Shard,
+    whole: bool,
+) -> Result<(), DecodeError> {
     let mut last = None;
-    for _ in 0..take_count(input, "producers")? {
-        let producer = Arc::new(take_producer(input, whole)?);
+    for _ in 0..input.count("producers")? {
+        let producer = Arc::new(input.take(|input| take_producer(input, whole))?);
         let place = (Keyed::hash(&producer), producer.id);
         ensure(last.is_none_or(|last| last < place), "order of producers")?;
         last = Some(place);

@@ -6,9 +6,10 @@ use bytes::{Buf as _, BufMut, Bytes, BytesMut};
 
 use super::{
     Codec, DecodeError,
+    pieces::Pieces,
     primitive::{
         borrow_text, put_bytes, put_number, reserve, take_bounded, take_byte, take_bytes,
-        take_count, take_fixed, take_flag, take_number, take_text,
+        take_fixed, take_flag, take_number, take_text,
     },
 };
 use crate::{
@@ -333,24 +334,29 @@ pub(super) fn put_session(session: &Session, out: &mut BytesMut) {
 }
 
 /// Reads all of them back.
-pub(super) fn take_sessions(input: &mut Bytes, sessions: &mut Sessions) -> Result<(), DecodeError> {
-    sessions.served_ms = take_number(input, "served time")?;
-    if take_flag(input, "secret")? {
-        sessions.secret = Some(take_fixed_16(input, "secret")?);
+pub(super) fn take_sessions(
+    input: &mut Pieces<'_>,
+    sessions: &mut Sessions,
+) -> Result<(), DecodeError> {
+    sessions.served_ms = next_number(input, "served time")?;
+    if input.take(|input| take_flag(input, "secret"))? {
+        sessions.secret = Some(input.take(|input| take_fixed_16(input, "secret"))?);
     }
     let mut last = 0;
-    for _ in 0..take_count(input, "cuts")? {
+    for _ in 0..input.count("cuts")? {
         let number = rising(&mut last, input, "cut")?;
-        let made = take_number(input, "served time of a cut")?;
+        let made = next_number(input, "served time of a cut")?;
         ensure(made <= sessions.served_ms, "served time of a cut")?;
-        sessions.cuts.insert(number, (made, take_places(input)?));
+        sessions
+            .cuts
+            .insert(number, (made, input.take(take_places)?));
     }
-    sessions.turns = take_number(input, "turns")?;
+    sessions.turns = next_number(input, "turns")?;
     last = 0;
-    for _ in 0..take_count(input, "sessions")? {
+    for _ in 0..input.count("sessions")? {
         let turn = rising(&mut last, input, "turn")?;
-        let served_ms = take_number(input, "served time of a session")?;
-        let mut session = Session::take(input)?;
+        let served_ms = next_number(input, "served time of a session")?;
+        let mut session = input.take(Session::take)?;
         session.touched = Touched { turn, served_ms };
         if turn > sessions.turns
             || served_ms > sessions.served_ms
@@ -370,8 +376,12 @@ fn ensure(holds: bool, what: &'static str) -> Result<(), DecodeError> {
     }
 }
 
-fn rising(last: &mut u64, input: &mut Bytes, what: &'static str) -> Result<u64, DecodeError> {
-    let number = take_number(input, what)?;
+fn next_number(input: &mut Pieces<'_>, what: &'static str) -> Result<u64, DecodeError> {
+    input.take(|input| take_number(input, what))
+}
+
+fn rising(last: &mut u64, input: &mut Pieces<'_>, what: &'static str) -> Result<u64, DecodeError> {
+    let number = next_number(input, what)?;
     if number <= *last {
         return Err(DecodeError::Inconsistent { what });
     }
