@@ -1,6 +1,6 @@
 //! File descriptors: how many this process may have open, and some kept back for its disk.
 //!
-//! Invariant: a file is opened as long as some are kept back, however many connections hold the others.
+//! Invariant: a file is made as long as some are kept back, however many connections hold the others.
 
 use std::{
     fs::File,

@@ -65,6 +65,7 @@ struct State {
     /// Whatever is open holds this.
     open: Arc<()>,
     most_open: u64,
+    open_max: u64,
     /// What it says of its inodes.
     shown_inodes: Option<Space>,
 }
@@ -90,13 +91,14 @@ impl State {
             out_of_descriptors: false,
             open: Arc::default(),
             most_open: 0,
+            open_max: u64::MAX,
             shown_inodes: None,
         }
     }
 
     /// Whether there is a descriptor for one thing more.
     fn descriptor(&self) -> io::Result<()> {
-        if self.out_of_descriptors {
+        if self.out_of_descriptors || Arc::strong_count(&self.open) as u64 > self.open_max {
             return Err(rustix::io::Errno::MFILE.into());
         }
         Ok(())
@@ -248,6 +250,12 @@ impl MemoryDisk {
     /// From now on whatever needs a descriptor finds none, or one again: files, locks, and directories that are synced.
     pub fn run_out_of_descriptors(&self, out: bool) {
         self.state().out_of_descriptors = out;
+    }
+
+    /// From now on there are descriptors for the files that are open, and so many `more`.
+    pub fn leave_descriptors(&self, more: u64) {
+        let mut state = self.state();
+        state.open_max = (Arc::strong_count(&state.open) as u64 - 1).saturating_add(more);
     }
 
     /// From now on [`Disk::space`] fails while all else works, or answers again.

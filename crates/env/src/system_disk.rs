@@ -166,25 +166,21 @@ fn reserve(file: &File, offset: u64, bytes: u64) -> io::Result<()> {
     }
 }
 
-fn open(path: &Path, create: bool) -> io::Result<Arc<dyn DiskFile>> {
-    let mut options = OpenOptions::new();
-    options
-        .read(true)
-        .write(true)
-        .create(create)
-        .truncate(false);
-    let file = opened(|| options.open(path)).map_err(about(path))?;
-    let path = path.to_owned();
-    Ok(Arc::new(Named { file, path }))
-}
-
 impl Disk for SystemDisk {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        open(path, true)
+        let mut options = OpenOptions::new();
+        options.read(true).write(true).create(true).truncate(false);
+        let file = opened(|| options.open(path)).map_err(about(path))?;
+        let path = path.to_owned();
+        Ok(Arc::new(Named { file, path }))
     }
 
+    /// With none of the descriptors that are kept back: one that is closed again may go to a connection, and the log needs them.
     fn open_existing(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        open(path, false)
+        let file = OpenOptions::new().read(true).write(true).open(path);
+        let file = file.map_err(crate::naming_the_limit).map_err(about(path))?;
+        let path = path.to_owned();
+        Ok(Arc::new(Named { file, path }))
     }
 
     fn list(&self, directory: &Path) -> io::Result<Vec<PathBuf>> {

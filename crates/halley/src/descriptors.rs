@@ -10,7 +10,7 @@ use crate::settings::Settings;
 
 /// Files, pipes and connections to other nodes that any node has.
 const OF_ANY_NODE: usize = 64;
-/// Segments of the log and snapshots of one shard.
+/// For each shard: its snapshots, old segments that are being read, and a part of the log's open ones.
 const OF_A_SHARD: usize = 32;
 /// What is opened on the disk finds a descriptor of these, whatever the others are used for.
 const KEPT_BACK: usize = 16;

@@ -170,7 +170,7 @@ impl Node {
     /// Builds the node over what lies open, and begins its life.
     ///
     /// # Errors
-    /// The end of a group's log cannot be read.
+    /// The end of a group's log, or the cluster's own log, cannot be read.
     pub(crate) fn begin(
         config: ReplicaConfig,
         opened: Opened,
@@ -245,6 +245,8 @@ impl Node {
             lock: Mutex::new(Some(opened.lock)),
             env,
         });
+        // Before anybody can ask.
+        node.remember_announcements()?;
         node.spawn("replica-life", Arc::clone(&node).live());
         Ok(node)
     }

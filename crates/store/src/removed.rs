@@ -1,7 +1,8 @@
 //! The space of a removed segment or snapshot. Many disks do nothing else while they are told of space that is free again, so it
 //! is freed in steps, between which the log syncs.
 //!
-//! Invariant: a file stays whole for as long as another part of this process holds it.
+//! Invariant: a file stays whole for as long as another part of this process shares its handle. Who has opened a closed segment
+//! for itself may find it cut short, and then looks where its entries are by now (`wal/reading.rs`).
 
 use std::sync::Arc;
 

@@ -238,8 +238,17 @@ impl Snapshots {
         beside: Beside,
     ) -> io::Result<Vec<SnapshotFile>> {
         let _changing = self.changing();
-        beside.take_name(&self.path(group, file.index))?;
-        self.sync_names()?;
+        let path = self.path(group, file.index);
+        beside.take_name(&path)?;
+        if let Err(error) = self.sync_names() {
+            // Nothing would remove it, and each new try would leave another.
+            let is_listed = (self.state().kept.get(&group))
+                .is_some_and(|files| files.contains_key(&file.index));
+            if !is_listed && (is_full(&error) || is_out_of_descriptors(&error)) {
+                self.disk.remove(&path)?;
+            }
+            return Err(error);
+        }
         let mut state = self.state();
         let files = state.kept.entry(group).or_default();
         files.insert(file.index, file.clone());

@@ -145,13 +145,9 @@ impl Node {
     }
 
     /// Notes the starts that the cluster's own log on this disk tells of, also those that may not be committed.
-    pub(super) fn remember_announcements(&self) {
+    pub(super) fn remember_announcements(&self) -> std::io::Result<()> {
         let log = GroupLog::new(self.ground.wal.clone(), META);
-        let Ok(entries) = log.kept() else {
-            // Raft reads the same, and says what is wrong.
-            return;
-        };
-        for command in entries.iter().filter_map(announced) {
+        for command in log.kept()?.iter().filter_map(announced) {
             if let MetaCommand::Announce { node, about } | MetaCommand::Join { node, about } =
                 command
             {
@@ -160,6 +156,7 @@ impl Node {
                     .started(node, about.incarnation, about.process);
             }
         }
+        Ok(())
     }
 
     /// Has this start written into the node table, and again where this node may not have heard of its replacement.
@@ -326,5 +323,27 @@ mod tests {
             installed.expect("it counts");
             assert_eq!(end(group), Some(after));
         }
+    }
+
+    #[tokio::test]
+    async fn an_end_that_cannot_be_read_is_not_taken_for_none() {
+        let disk = MemoryDisk::new();
+        let config = WalConfig {
+            directory: "/log".into(),
+            segment_bytes: 1024 * 1024,
+            cache_bytes: 0,
+        };
+        let wal = Wal::open(disk.clone(), &InlineSpawn, config, Box::new(|_| ()));
+        let wal = wal.expect("a new log opens");
+        let snapshots = Snapshots::open(disk.clone(), "/snapshots".into()).expect("a directory");
+        let (log, founders) = (
+            GroupLog::new(wal.clone(), META),
+            [NodeId::new(1).expect("an id")].into(),
+        );
+        log.begin_with(&founders).await.expect("it begins");
+        assert!(Node::log_ends(&wal, &snapshots).is_ok_and(|ends| ends.len() == 1));
+        disk.fail_after(0);
+        disk.sync_dir("/log".as_ref()).expect_err("it has failed");
+        assert!(Node::log_ends(&wal, &snapshots).is_err());
     }
 }

@@ -266,8 +266,6 @@ impl Node {
 
     /// From an open disk to readers.
     pub(super) async fn live(self: Arc<Self>) {
-        // Before anybody can ask.
-        self.remember_announcements();
         self.spawn("peer-finder", Arc::clone(&self).find());
         let cluster = held(&self.identity).cluster;
         if let Some(cluster) = cluster {

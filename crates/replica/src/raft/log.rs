@@ -47,6 +47,8 @@ pub(crate) struct GroupLog {
     /// Place of the entry that was appended last, or found at the end at the start: it may have been damaged on the disk since.
     newest: Arc<Mutex<Option<LogId>>>,
     spawn: Option<Arc<dyn Spawn>>,
+    /// Whether the last reading for a follower found no descriptor, and that was said.
+    lacks_descriptor: bool,
 }
 
 impl fmt::Debug for GroupLog {
@@ -68,6 +70,7 @@ impl GroupLog {
             committed: Arc::default(),
             newest: Arc::default(),
             spawn: None,
+            lacks_descriptor: false,
         }
     }
 
@@ -274,12 +277,15 @@ impl RaftLogReader<Types> for GroupLog {
         let entries = match entries {
             // Raft sends a heartbeat instead, and asks again.
             Err(error) if is_out_of_descriptors(&error) => {
-                tracing::debug!(%error, group = self.group.0, "old entries are sent later");
+                if !std::mem::replace(&mut self.lacks_descriptor, true) {
+                    tracing::warn!(%error, group = self.group.0, "old entries are sent later");
+                }
                 Types::sleep(limits::READ_AGAIN).await;
                 return Ok(Vec::new());
             }
             entries => entries?,
         };
+        self.lacks_descriptor = false;
         // Raft purges nothing that a sender may still read. Should it, what comes behind the hole must not reach anybody.
         if entries.first().map(|entry| entry.log_id.index) != Some(start) {
             return Ok(Vec::new());

@@ -285,3 +285,18 @@ fn the_older_one_is_removed_on_request_and_the_newest_never() {
     let opened = open(&disk).expect("opens");
     assert_whole(&opened.newest(GROUP).expect("there"), 100);
 }
+
+#[test]
+fn a_snapshot_whose_name_finds_no_descriptor_leaves_no_file() {
+    let disk = MemoryDisk::new();
+    let snapshots = open(&disk).expect("opens");
+    put(&snapshots, 1, 100).expect("is written");
+    let before = disk.files();
+    disk.leave_descriptors(1);
+    // The last is the same as the one that counts, and must not take that along.
+    for index in [2, 3, 1] {
+        let error = put(&snapshots, index, 100).expect_err("its directory is not synced");
+        assert!(is_out_of_descriptors(&error), "{error}");
+        assert_eq!(disk.files(), before);
+    }
+}

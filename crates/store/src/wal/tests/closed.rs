@@ -68,3 +68,14 @@ async fn closed_segments_are_copied_from_and_freed_in_steps() {
     wal.forget(B, 2);
     assert_eq!(all(&wal, B), entries(B, 0..3, 10));
 }
+
+#[tokio::test]
+async fn one_descriptor_is_enough_to_remove_closed_segments() {
+    let (disk, place, wal) = long_log().await;
+    let before = place.segments();
+    disk.leave_descriptors(1);
+    purge(&wal, B, 2, "all").await;
+    purge(&wal, A, 4, "five segments").await;
+    tokio::task::yield_now().await;
+    assert_eq!(place.segments(), before[5..]);
+}
