@@ -11,6 +11,8 @@ const [url, count] = process.argv.slice(2);
 const say = (line) => process.stdout.write(`${JSON.stringify(line)}\n`);
 let left = Number(count);
 const source = new EventSource(url);
+// The package's pause before it reconnects keeps no process alive.
+setTimeout(() => process.exit(1), 600_000);
 
 function take(kind, message) {
   say({ kind, id: message.lastEventId, data: JSON.parse(message.data) });

@@ -16,7 +16,9 @@ def main(file, algorithm):
     with open(file) as opened:
         key = opened.read()
     if algorithm.startswith("HS"):
-        key = jwt.PyJWK(json.loads(key), algorithm).key
+        key = jwt.PyJWK(json.loads(key), algorithm)
+    else:
+        key = jwt.Key.load(key, algorithm)
     now = int(time.time())
     claims = {
         "sub": "anna",

@@ -4,9 +4,21 @@
   <artifactId>cometd</artifactId>
   <version>1</version>
   <properties>
-    <cometd.version>9.0.1</cometd.version>
+    <cometd.version>9.0.0</cometd.version>
     <jetty.version>12.1.16</jetty.version>
   </properties>
+  <!-- CometD's clients would bring an older Jetty than the server's. -->
+  <dependencyManagement>
+    <dependencies>
+      <dependency>
+        <groupId>org.eclipse.jetty</groupId>
+        <artifactId>jetty-bom</artifactId>
+        <version>${jetty.version}</version>
+        <type>pom</type>
+        <scope>import</scope>
+      </dependency>
+    </dependencies>
+  </dependencyManagement>
   <dependencies>
     <dependency>
       <groupId>org.cometd.java</groupId>
