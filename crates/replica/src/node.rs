@@ -179,6 +179,21 @@ impl Node {
         peers: Arc<dyn Peers>,
         fatal: Fatal,
     ) -> std::io::Result<Arc<Self>> {
+        let node = Arc::new(Self::new(config, opened, env, disk, peers, fatal)?);
+        // Before anybody can ask.
+        node.remember_announcements()?;
+        node.spawn("replica-life", Arc::clone(&node).live());
+        Ok(node)
+    }
+
+    fn new(
+        config: ReplicaConfig,
+        opened: Opened,
+        env: Env,
+        disk: Arc<dyn Disk>,
+        peers: Arc<dyn Peers>,
+        fatal: Fatal,
+    ) -> std::io::Result<Self> {
         let identity = opened.identity;
         let me = identity.node;
         let asker = Asker::new(peers, me, Process(env.rng.next_u64().max(1)));
@@ -198,7 +213,7 @@ impl Node {
         };
         let ends = Self::log_ends(&ground.wal, &ground.snapshots)?;
         let formation = Self::formation(&config, &identity, &ground, opened.founds);
-        let node = Arc::new(Self {
+        Ok(Self {
             submitter: Submitter::new(asker.clone(), env.clone()),
             clocks: time::Clocks::new(),
             hung_disk: hung_disk::HungDisk::default(),
@@ -244,11 +259,7 @@ impl Node {
             room: Mutex::new(Some(opened.room)),
             lock: Mutex::new(Some(opened.lock)),
             env,
-        });
-        // Before anybody can ask.
-        node.remember_announcements()?;
-        node.spawn("replica-life", Arc::clone(&node).live());
-        Ok(node)
+        })
     }
 
     /// Starts a task that ends with the node.
