@@ -19,7 +19,7 @@ use crate::{
 const INSIDE: &str = "HALLEY_INSIDE";
 const FILE: &str = "deploy/compose/compose.yaml";
 /// Runs compose files by podman; a Python package.
-const COMPOSE: (&str, &str) = ("podman_compose", "podman-compose==1.5.0");
+const COMPOSE: (&str, &str) = ("podman_compose", "podman-compose==1.6.0");
 /// The network of the compose file, as podman calls it.
 const NETWORK: &str = "halley_halley";
 const PROXY: &str = "localhost/haproxy:here";
