@@ -74,6 +74,9 @@ mod tests {
         let scratch = Scratch::new("quota");
         let directory = scratch.0.join("catalogue");
         Catalogue::open(&directory).0.count("publishes", 42);
+        // sled's threads may hold the lock for a moment after a database was dropped.
+        let wait_for_lock = || fs::File::open(directory.join("db"))?.lock();
+        wait_for_lock().expect("it gets free");
         // sled writes its settings again where it finds none.
         let settings = directory.join("conf");
         fs::remove_file(&settings).expect("is there");

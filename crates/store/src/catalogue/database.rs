@@ -1,7 +1,7 @@
 //! The sled database behind the catalogue.
 //!
 //! Invariant: no panic of sled leaves this file, and a database that once ended a process while it was opened is
-//! not opened again. One of which sled says that the disk is full stays where it is.
+//! not opened again. One that lacks room or a descriptor, or that somebody has locked, stays where it is.
 
 use std::{
     cell::Cell,
@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use halley_env::{Disk, DiskFile, DiskLock, SystemDisk, is_full};
+use halley_env::{Disk, DiskFile, DiskLock, SystemDisk, is_full, is_out_of_descriptors};
 
 use super::{Noted, Rebuilt};
 use crate::{GroupId, record::directory};
@@ -54,14 +54,16 @@ pub(super) struct Found {
 #[derive(Debug)]
 struct NotOpened {
     told: String,
-    /// The disk is full, which says nothing about the database.
-    lacks_room: bool,
+    /// Not where the cause says nothing about the database.
+    may_be_damaged: bool,
 }
 
 impl From<String> for NotOpened {
     fn from(told: String) -> Self {
-        let lacks_room = false;
-        Self { told, lacks_room }
+        Self {
+            told,
+            may_be_damaged: true,
+        }
     }
 }
 
@@ -69,9 +71,16 @@ impl From<sled::Error> for NotOpened {
     fn from(error: sled::Error) -> Self {
         Self {
             told: error.to_string(),
-            lacks_room: matches!(&error, sled::Error::Io(error) if is_full(error)),
+            may_be_damaged: !matches!(&error, sled::Error::Io(error) if is_passing(error)),
         }
     }
+}
+
+/// Whether the same database may open another time.
+fn is_passing(error: &io::Error) -> bool {
+    // sled gives a lock that is taken no kind of its own.
+    let is_locked = error.to_string().starts_with("could not acquire lock");
+    is_locked || is_full(error) || is_out_of_descriptors(error)
 }
 
 thread_local! {
@@ -140,7 +149,7 @@ fn try_open(directory: &Path) -> Result<(Database, Found, Rebuilt), String> {
     };
     let (open, found, rebuilt) = match first {
         Ok((open, found)) => (open, found, Rebuilt::No),
-        Err(error) if error.lacks_room => return Err(error.told),
+        Err(error) if !error.may_be_damaged => return Err(error.told),
         Err(NotOpened { told: error, .. }) => {
             tracing::warn!(error, "the catalogue's database does not open");
             let aside = set_aside(directory).map_err(told)?;

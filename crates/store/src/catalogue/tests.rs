@@ -29,6 +29,14 @@ impl Drop for Scratch {
     }
 }
 
+/// sled's threads may hold the lock of a database for a moment after it was dropped.
+fn open_when_free(directory: &Path) -> (Catalogue, Rebuilt) {
+    if let Ok(file) = fs::File::open(directory.join("db")) {
+        file.lock().expect("it gets free");
+    }
+    Catalogue::open(directory)
+}
+
 fn noted(group: u16, index: u64) -> Noted {
     Noted {
         group: GroupId(group),
@@ -52,13 +60,13 @@ fn fill(catalogue: &Catalogue) {
 #[test]
 fn what_is_noted_survives_a_restart() {
     let scratch = Scratch::new("restart");
-    let (catalogue, rebuilt) = Catalogue::open(&scratch.database());
+    let (catalogue, rebuilt) = open_when_free(&scratch.database());
     assert_eq!(rebuilt, Rebuilt::No);
     fill(&catalogue);
     let (snapshots, counters) = (catalogue.snapshots(), catalogue.counters());
     assert_eq!(snapshots[..3], [noted(1, 18), noted(1, 19), noted(2, 0)]);
     drop(catalogue);
-    let (catalogue, rebuilt) = Catalogue::open(&scratch.database());
+    let (catalogue, rebuilt) = open_when_free(&scratch.database());
     assert_eq!(rebuilt, Rebuilt::No);
     assert_eq!(catalogue.snapshots(), snapshots);
     assert_eq!((counters["starts"], catalogue.counter("starts")), (1, 2));
@@ -125,7 +133,7 @@ fn opens_after(name: &str, rounds: u64, damage: impl Fn(&mut Vec<u8>, &Seeded)) 
     let directory = scratch.database();
     for round in 0..rounds {
         drop(fs::remove_dir_all(&directory));
-        fill(&Catalogue::open(&directory).0);
+        fill(&open_when_free(&directory).0);
         let rng = Seeded::new(round);
         let files = fs::read_dir(&directory).expect("lists");
         let mut files: Vec<PathBuf> = files
@@ -137,12 +145,12 @@ fn opens_after(name: &str, rounds: u64, damage: impl Fn(&mut Vec<u8>, &Seeded)) 
         let mut bytes = fs::read(path).expect("reads");
         damage(&mut bytes, &rng);
         fs::write(path, bytes).expect("writes");
-        let (catalogue, rebuilt) = Catalogue::open(&directory);
+        let (catalogue, rebuilt) = open_when_free(&directory);
         assert_ne!(rebuilt, Rebuilt::InMemory);
         catalogue.count("after", 1);
         drop(catalogue);
         // What sled wrote behind damage that it did not see may be gone again: it holds what can be done without.
-        let (catalogue, rebuilt) = Catalogue::open(&directory);
+        let (catalogue, rebuilt) = open_when_free(&directory);
         assert_ne!(rebuilt, Rebuilt::InMemory);
         catalogue.count("after", 1);
         assert_ne!(catalogue.counter("after"), 0, "round {round}");
@@ -189,28 +197,41 @@ fn cut_off_tails_do_not_keep_it_shut() {
 fn one_that_ended_a_process_is_not_opened_again() {
     let scratch = Scratch::new("guard");
     let directory = scratch.database();
-    fill(&Catalogue::open(&directory).0);
+    fill(&open_when_free(&directory).0);
     fs::write(scratch.0.join("catalogue.guard"), [1]).expect("writes");
-    let (catalogue, rebuilt) = Catalogue::open(&directory);
+    let (catalogue, rebuilt) = open_when_free(&directory);
     let aside = scratch.0.join("catalogue.damaged-1");
     assert_eq!(rebuilt, Rebuilt::SetAside(aside));
     assert_eq!(catalogue.counter("publishes"), 0);
     drop(catalogue);
-    assert_eq!(Catalogue::open(&directory).1, Rebuilt::No);
+    assert_eq!(open_when_free(&directory).1, Rebuilt::No);
 }
 
 #[cfg(target_os = "linux")]
 #[test]
 fn one_that_lacks_room_is_whole_when_there_is_room_again() {
     let scratch = Scratch::new("full");
-    fill(&Catalogue::open(&scratch.database()).0);
+    fill(&open_when_free(&scratch.database()).0);
     // sled writes its settings again where it finds none.
     let settings = scratch.database().join("conf");
     fs::remove_file(&settings).expect("is there");
     std::os::unix::fs::symlink("/dev/full", &settings).expect("a link");
-    assert_eq!(Catalogue::open(&scratch.database()).1, Rebuilt::InMemory);
+    assert_eq!(open_when_free(&scratch.database()).1, Rebuilt::InMemory);
     fs::remove_file(&settings).expect("was not moved");
-    let (catalogue, rebuilt) = Catalogue::open(&scratch.database());
+    let (catalogue, rebuilt) = open_when_free(&scratch.database());
+    assert_eq!(rebuilt, Rebuilt::No);
+    assert_eq!(catalogue.counter("publishes"), 42);
+}
+
+#[test]
+fn one_that_is_locked_is_whole_when_it_is_free_again() {
+    let scratch = Scratch::new("locked");
+    fill(&Catalogue::open(&scratch.database()).0);
+    let held = fs::File::open(scratch.database().join("db")).expect("is there");
+    held.lock().expect("it gets free");
+    assert_eq!(Catalogue::open(&scratch.database()).1, Rebuilt::InMemory);
+    drop(held);
+    let (catalogue, rebuilt) = open_when_free(&scratch.database());
     assert_eq!(rebuilt, Rebuilt::No);
     assert_eq!(catalogue.counter("publishes"), 42);
 }
