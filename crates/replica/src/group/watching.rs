@@ -67,6 +67,9 @@ pub(super) async fn watch(
         }
     }
     if !closing.load(Ordering::Acquire) {
-        (ground.fatal)(format!("the Raft core of {name} has ended"));
+        // A core that panicked has left none.
+        let cause = raft.metrics().borrow_watched().running_state.clone().err();
+        let cause = cause.map_or(String::new(), |cause| format!(": {cause}"));
+        (ground.fatal)(format!("the Raft core of {name} has ended{cause}"));
     }
 }
