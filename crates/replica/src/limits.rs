@@ -83,10 +83,10 @@ pub(crate) const EARLY_SNAPSHOT_SEGMENTS: u64 = 2;
 pub(crate) const EARLY_SNAPSHOT_COST_MAX: u64 = 8;
 /// How long a snapshot from a leader pauses at the brim before it is given up: a few looks at the disk.
 pub(crate) const BRIM_AWAITED: Duration = Duration::from_secs(1);
-/// The pause after old entries found no descriptor to be read with.
-pub(crate) const READ_AGAIN: Duration = Duration::from_millis(100);
+/// The pause after old entries or a leader's snapshot found no descriptor.
+pub(crate) const DESCRIPTOR_AGAIN: Duration = Duration::from_millis(100);
 /// Where its own group cannot go on without them, a node tries so often, and then ends: 10 s.
-pub(crate) const READ_TRIES_MAX: u32 = 100;
+pub(crate) const DESCRIPTOR_TRIES_MAX: u32 = 100;
 /// The pause after a snapshot that found no room or no descriptor.
 pub(crate) const SNAPSHOT_AGAIN: Duration = Duration::from_secs(2);
 /// It doubles up to this.

@@ -13,6 +13,7 @@ pub(crate) mod machine;
 pub(crate) mod message;
 pub(crate) mod network;
 mod ordered_watch;
+mod patience;
 mod pauses;
 mod replicating;
 mod runtime;

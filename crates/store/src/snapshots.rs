@@ -223,7 +223,7 @@ impl Snapshots {
     /// already. Durable when this returns.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// What the operating system says. Where [it has no descriptor](is_out_of_descriptors), this can be called again.
     pub fn install(&self, group: GroupId, file: &SnapshotFile) -> io::Result<()> {
         let beside = file.beside().take();
         // Its group waits for this, so older ones are freed at once.
@@ -239,13 +239,16 @@ impl Snapshots {
     ) -> io::Result<Vec<SnapshotFile>> {
         let _changing = self.changing();
         let path = self.path(group, file.index);
-        beside.take_name(&path)?;
+        let unfinished = beside.take_name(&path)?;
         if let Err(error) = self.sync_names() {
             // Nothing would remove it, and each new try would leave another.
             let is_listed = (self.state().kept.get(&group))
                 .is_some_and(|files| files.contains_key(&file.index));
-            if !is_listed && (is_full(&error) || is_out_of_descriptors(&error)) {
+            if !is_listed && is_full(&error) {
                 self.disk.remove(&path)?;
+            } else if !is_listed && is_out_of_descriptors(&error) {
+                self.disk.rename(&path, &unfinished)?;
+                *file.beside() = Some(Beside::new(Arc::clone(&self.disk), unfinished));
             }
             return Err(error);
         }

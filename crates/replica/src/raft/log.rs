@@ -5,7 +5,9 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt, io,
+    fmt,
+    future::ready,
+    io,
     ops::{Bound, RangeBounds},
     sync::{Arc, Mutex, MutexGuard},
 };
@@ -25,6 +27,7 @@ use super::{
     Entry, LeaderId, LogId, Types, Vote,
     machine::away,
     message::{self, EntryForm, PlaceForm, VoteForm},
+    patience::patiently,
     spare::Committed,
     unwritten::Unwritten,
     voting::Voting,
@@ -202,18 +205,6 @@ impl GroupLog {
     }
 }
 
-/// Does `read` until it has found a descriptor, or for [a while](limits::READ_TRIES_MAX): an error would end Raft.
-async fn patiently<T>(read: impl Fn() -> io::Result<T>) -> io::Result<T> {
-    for _ in 1..limits::READ_TRIES_MAX {
-        match read() {
-            Err(error) if is_out_of_descriptors(&error) => {}
-            read => return read,
-        }
-        Types::sleep(limits::READ_AGAIN).await;
-    }
-    read()
-}
-
 /// A report for the log, and what it says.
 fn report() -> (Done, impl Future<Output = io::Result<()>>) {
     let (done, said) = oneshot::channel();
@@ -257,7 +248,7 @@ impl RaftLogReader<Types> for GroupLog {
         range.start = range.start.max(self.wal.state(self.group).first);
         let mut entries = Vec::new();
         while range.start < range.end {
-            let more = patiently(|| self.read(range.clone(), limits::READ_BYTES)).await?;
+            let more = patiently(|| ready(self.read(range.clone(), limits::READ_BYTES))).await?;
             let Some(newest) = more.last() else { break };
             range.start = newest.log_id.index + 1;
             entries.extend(more);
@@ -280,7 +271,7 @@ impl RaftLogReader<Types> for GroupLog {
                 if !std::mem::replace(&mut self.lacks_descriptor, true) {
                     tracing::warn!(%error, group = self.group.0, "old entries are sent later");
                 }
-                Types::sleep(limits::READ_AGAIN).await;
+                Types::sleep(limits::DESCRIPTOR_AGAIN).await;
                 return Ok(Vec::new());
             }
             entries => entries?,
@@ -383,7 +374,7 @@ impl RaftLogStorage<Types> for GroupLog {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         let from = last.map_or(0, |last| last.index + 1);
-        patiently(|| self.note_dropped()).await?;
+        patiently(|| ready(self.note_dropped())).await?;
         let (report, durable) = report();
         self.wal.truncate(self.group, from, report);
         // A snapshot that speaks against these entries is installed next: found beside them, it would keep the node
@@ -394,9 +385,9 @@ impl RaftLogStorage<Types> for GroupLog {
     async fn purge(&mut self, through: LogId) -> io::Result<()> {
         // A snapshot may stand behind entries of a later term that were never committed.
         if through.index + 1 >= self.wal.state(self.group).next
-            && patiently(|| self.last()).await? > Some(through)
+            && patiently(|| ready(self.last())).await? > Some(through)
         {
-            patiently(|| self.note_dropped()).await?;
+            patiently(|| ready(self.note_dropped())).await?;
         }
         let note = message::encode(&PlaceForm::from(through));
         self.wal

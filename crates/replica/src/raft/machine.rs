@@ -20,6 +20,7 @@ use tokio::sync::oneshot;
 use super::{
     Answer, LeaderId, LogId, Membership, SnapshotMeta, StoredMembership, Types,
     message::{self, SnapshotForm},
+    patience::patiently,
 };
 use crate::{limits, malformed::Malformed};
 pub(crate) use builder::SnapshotRoom;
@@ -205,23 +206,13 @@ impl RaftStateMachine<Types> for GroupState {
         let _until_installed = snapshot.arriving.take();
         let snapshot = file_of(snapshot);
         let machine = Arc::clone(&self.machine);
-        let (group, snapshots) = (self.group, self.snapshots.clone());
-        away(self.spawn.as_ref(), move || {
-            restore(machine.as_ref(), &snapshot)?;
-            // One that came over the network counts from here on. What of the log it speaks against is gone by now.
-            snapshots.install(group, &snapshot)?;
-            // Raft may hand in one that lies elsewhere.
-            if snapshots
-                .newest(group)
-                .is_none_or(|own| own.index < snapshot.index)
-            {
-                let mut writer = snapshots.create(group, snapshot.index, snapshot.head.clone())?;
-                pieces(&snapshot).try_for_each(|piece| writer.write(&piece?))?;
-                writer.finish()?;
-            }
-            Ok::<_, io::Error>(())
-        })
-        .await?;
+        let (group, spawn, read) = (self.group, self.spawn.as_ref(), snapshot.clone());
+        away(spawn, move || restore(machine.as_ref(), &read)).await?;
+        let keeping = || {
+            let (snapshots, snapshot) = (self.snapshots.clone(), snapshot.clone());
+            away(spawn, move || keep(&snapshots, group, &snapshot))
+        };
+        patiently(keeping).await?;
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         metrics::counter!("halley_replica_snapshots_installed_total").increment(1);
@@ -251,6 +242,19 @@ fn restore(machine: &dyn Machine, snapshot: &SnapshotFile) -> io::Result<()> {
         &mut pieces(snapshot).map_while(read).fuse(),
     );
     unread.map_or_else(|| Ok(restored?), Err)
+}
+
+/// Lets a snapshot that came over the network count. What of the log it speaks against is gone by now.
+fn keep(snapshots: &Snapshots, group: GroupId, snapshot: &SnapshotFile) -> io::Result<()> {
+    snapshots.install(group, snapshot)?;
+    // Raft may hand in one that lies elsewhere.
+    let newest = snapshots.newest(group);
+    if newest.is_none_or(|own| own.index < snapshot.index) {
+        let mut writer = snapshots.create(group, snapshot.index, snapshot.head.clone())?;
+        pieces(snapshot).try_for_each(|piece| writer.write(&piece?))?;
+        writer.finish()?;
+    }
+    Ok(())
 }
 
 fn pieces(snapshot: &SnapshotFile) -> impl Iterator<Item = io::Result<Bytes>> {

@@ -11,6 +11,7 @@ mod failover;
 mod first_leader;
 mod forming;
 mod full_disks;
+mod installing;
 mod lines;
 mod log_length;
 mod messages;

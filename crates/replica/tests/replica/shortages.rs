@@ -14,7 +14,7 @@ use crate::{
 const MB: u64 = 1_000_000;
 const SHORT: &str = "the disk is short of room";
 /// The replica that was down.
-const LATE: usize = 2;
+pub(crate) const LATE: usize = 2;
 
 /// A lone replica of one shard with 5 MB of events. Its disk is full below 10 MB.
 async fn with_five_megabytes() -> Cluster {
@@ -192,7 +192,7 @@ async fn three_that_keep_five_megabytes(shards: u16) -> Cluster {
 }
 
 /// The same, of which the last one stored so many events of each shard, missed 400, and starts with so many bytes `free`.
-async fn with_a_late_replica(shards: u16, stored: usize, free: u64) -> Cluster {
+pub(crate) async fn with_a_late_replica(shards: u16, stored: usize, free: u64) -> Cluster {
     let mut cluster = three_that_keep_five_megabytes(shards).await;
     publish(&cluster, 0, stored).await;
     cluster.stop(LATE).await;

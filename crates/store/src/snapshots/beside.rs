@@ -24,13 +24,11 @@ impl Beside {
         Self { disk, path }
     }
 
-    /// Gives it the name `own`.
-    pub(super) fn take_name(mut self, own: &Path) -> io::Result<()> {
-        if let Some(path) = &self.path {
-            self.disk.rename(path, own)?;
-        }
-        self.path = None;
-        Ok(())
+    /// Gives it the name `own`; the one that it had.
+    pub(super) fn take_name(mut self, own: &Path) -> io::Result<PathBuf> {
+        let path = self.path.as_ref().expect("only this takes it");
+        self.disk.rename(path, own)?;
+        Ok(self.path.take().expect("it was there just now"))
     }
 }
 

@@ -300,3 +300,24 @@ fn a_snapshot_whose_name_finds_no_descriptor_leaves_no_file() {
         assert_eq!(disk.files(), before);
     }
 }
+
+#[test]
+fn a_received_snapshot_that_found_no_descriptor_is_installed_later() {
+    let disk = MemoryDisk::new();
+    let snapshots = open(&disk).expect("opens");
+    let mut writer = snapshots.create(GROUP, 5, Bytes::new()).expect("begins");
+    writer.write(b"content").expect("writes");
+    let file = writer.finish_beside().expect("is written");
+    disk.run_out_of_descriptors(true);
+    for _ in 0..2 {
+        let error = snapshots.install(GROUP, &file).expect_err("no sync");
+        assert!(is_out_of_descriptors(&error), "{error}");
+        assert!(snapshots.newest(GROUP).is_none());
+    }
+    disk.run_out_of_descriptors(false);
+    snapshots.install(GROUP, &file).expect("is installed");
+    drop((file, snapshots));
+    disk.power_cut(&Seeded::new(1));
+    let newest = open(&disk).expect("opens").newest(GROUP).expect("there");
+    assert_eq!(newest.read(0, 100).expect("reads"), "content");
+}

@@ -1,0 +1,85 @@
+//! A leader's snapshot has come whole, and then the disk fails the replica that installs it.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use crate::{
+    cluster::{Cluster, pause::Within},
+    replacing::until,
+    shortages::{LATE, with_a_late_replica},
+};
+
+/// The late replica has the snapshot, and waits before reading it.
+async fn about_to_install() -> Cluster {
+    let cluster = with_a_late_replica(1, 0, 500_000_000).await;
+    let pause = &cluster.places[LATE].hang.pause;
+    pause.set(Within::Installing);
+    until("it pauses", async || pause.count() == 1).await;
+    cluster
+}
+
+/// Why the late replica has ended, once it has.
+async fn its_end(cluster: &Cluster) -> String {
+    let ended = || cluster.places[LATE].ended.lock().expect("a list");
+    until("it ends", async || !ended().is_empty()).await;
+    std::mem::take(&mut *ended()).concat()
+}
+
+/// The late replica starts again, and has what the others have.
+async fn catches_up_after_a_start(cluster: &mut Cluster) {
+    cluster.stop(LATE).await;
+    cluster.start(LATE).await;
+    cluster.served(LATE).await;
+    let leader = cluster.leader().await;
+    until("it lacks nothing", async || {
+        cluster.lacks(leader, LATE).await == 0
+    })
+    .await;
+    cluster.assert_nobody_ended();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leaders_snapshot_waits_for_a_descriptor() {
+    let mut cluster = about_to_install().await;
+    let place = &cluster.places[LATE];
+    place.disk.run_out_of_descriptors(true);
+    place.hang.pause.end();
+    sleep(Duration::from_secs(5)).await;
+    cluster.assert_nobody_ended();
+    assert!(cluster.snapshots(LATE).is_empty());
+
+    place.disk.run_out_of_descriptors(false);
+    until("it counts", async || !cluster.snapshots(LATE).is_empty()).await;
+    assert_eq!(cluster.net.snapshots(&cluster.address(LATE)), 1);
+    cluster.assert_nobody_ended();
+    catches_up_after_a_start(&mut cluster).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_gets_no_descriptor_for_a_leaders_snapshot_ends_and_loses_nothing() {
+    let mut cluster = about_to_install().await;
+    let place = &cluster.places[LATE];
+    place.disk.run_out_of_descriptors(true);
+    place.hang.pause.end();
+    let why = its_end(&cluster).await;
+    assert!(why.contains("open files"), "{why}");
+
+    place.disk.run_out_of_descriptors(false);
+    catches_up_after_a_start(&mut cluster).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leaders_snapshot_that_cannot_be_read_to_its_end_never_counts() {
+    let mut cluster = about_to_install().await;
+    let place = &cluster.places[LATE];
+    // Behind the first pieces.
+    let flipped = (place.disk).flip_bit(&cluster.unfinished(LATE)[0], 8 * 3_000_000);
+    flipped.expect("it is there");
+    place.hang.pause.end();
+    let why = its_end(&cluster).await;
+    assert!(why.contains("is not what was written"), "{why}");
+    assert!(cluster.snapshots(LATE).is_empty());
+
+    catches_up_after_a_start(&mut cluster).await;
+}
