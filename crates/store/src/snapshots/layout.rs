@@ -41,6 +41,34 @@ pub(super) struct Layout {
     pub(super) sum: u32,
 }
 
+/// The checksums of a content that comes in pieces of any size.
+#[derive(Debug, Default)]
+pub(super) struct Sums {
+    length: u64,
+    /// One for each chunk that has begun.
+    sums: Vec<u32>,
+}
+
+impl Sums {
+    pub(super) fn add(&mut self, mut rest: &[u8]) {
+        while !rest.is_empty() {
+            let within = self.length % CHUNK_BYTES;
+            let before = if within > 0 { self.sums.pop() } else { None };
+            let room = usize::try_from(CHUNK_BYTES - within).expect("1 MiB fits");
+            let (taken, left) = rest.split_at(rest.len().min(room));
+            let sum = crc32c::crc32c_append(before.unwrap_or(0), taken);
+            self.sums.push(sum);
+            self.length += taken.len() as u64;
+            rest = left;
+        }
+    }
+
+    /// Bytes of the content, and a checksum for each chunk of it.
+    pub(super) fn finish(self) -> (u64, Vec<u32>) {
+        (self.length, self.sums)
+    }
+}
+
 /// Why a file is not a snapshot, or was not found out.
 pub(super) enum Unread {
     Damaged(String),

@@ -321,3 +321,25 @@ fn a_received_snapshot_that_found_no_descriptor_is_installed_later() {
     let newest = open(&disk).expect("opens").newest(GROUP).expect("there");
     assert_eq!(newest.read(0, 100).expect("reads"), "content");
 }
+
+#[test]
+fn it_is_written_in_whole_steps_wherever_head_and_content_end() {
+    let step = usize::try_from(CHUNK_BYTES).expect("small");
+    for head in [0, step - 30, 2 * step + 1] {
+        // The footer too ends before, at and behind the end of a step.
+        for length in (2 * step - 70..=2 * step + 1).chain([0]) {
+            let disk = MemoryDisk::new();
+            let (head, content) = (Bytes::from(content(9, head)), content(1, length));
+            let snapshots = open(&disk).expect("opens");
+            let mut writer = snapshots.create(GROUP, 1, head.clone()).expect("begins");
+            for piece in content.chunks(3_000) {
+                writer.write(piece).expect("writes");
+                assert_eq!(disk.files()[0].1 % CHUNK_BYTES, 0);
+            }
+            writer.finish().expect("finishes");
+            disk.power_cut(&Seeded::new(length as u64));
+            let found = open(&disk).expect("opens").newest(GROUP).expect("there");
+            assert!(found.head == head && whole(&found).expect("reads") == content);
+        }
+    }
+}

@@ -1,6 +1,8 @@
 //! A snapshot being written, beside those that there are.
 //!
-//! Each chunk is synced by itself: a whole snapshot at once would hold up the log's own syncs for as long as that takes.
+//! It is written in steps, each synced by itself: a whole snapshot at once would hold up the log's own syncs for as long as that takes.
+//! A step begins at a multiple of its size in the file. One that began within a page would have the system read that page back,
+//! and keep the file in smaller units.
 //!
 //! Invariant: it takes its name after all of it was synced, and one that was received after it was installed.
 
@@ -17,9 +19,12 @@ use super::{
     Snapshots,
     beside::Beside,
     file::SnapshotFile,
-    layout::{self, CHUNK_BYTES, Layout},
+    layout::{self, CHUNK_BYTES, Layout, Sums},
 };
 use crate::{GroupId, removed};
+
+/// Bytes of the file that are written and synced at a time.
+const STEP_BYTES: u64 = CHUNK_BYTES;
 
 /// A snapshot being written. Dropping it removes what was written.
 #[derive(Debug)]
@@ -32,11 +37,12 @@ pub struct SnapshotWriter {
     header: Vec<u8>,
     file: Arc<dyn DiskFile>,
     beside: Beside,
-    /// The end of the content, less than a chunk, not in the file yet.
+    /// What is not in the file yet, less than a step.
     waiting: Vec<u8>,
-    /// Bytes of the content in the file.
+    /// Bytes in the file.
     written: u64,
-    sums: Vec<u32>,
+    /// Of the content so far.
+    sums: Sums,
     /// Nobody waits for it.
     unhurried: bool,
 }
@@ -55,21 +61,21 @@ impl SnapshotWriter {
         let header = layout::header(group, index, &head);
         let file = snapshots.disk.open(&path)?;
         let beside = Beside::new(Arc::clone(&snapshots.disk), path);
-        let writer = Self {
+        let mut writer = Self {
             snapshots,
             group,
             index,
             head,
-            header,
+            header: header.clone(),
             file,
             beside,
             waiting: Vec::new(),
             written: 0,
-            sums: Vec::new(),
+            sums: Sums::default(),
             unhurried: false,
         };
         writer.file.set_len(0)?;
-        writer.file.write_at(&writer.header, 0)?;
+        writer.append(&header)?;
         Ok(writer)
     }
 
@@ -87,8 +93,13 @@ impl SnapshotWriter {
     /// # Errors
     /// What the operating system says.
     pub fn write(&mut self, chunk: &[u8]) -> io::Result<()> {
-        let whole = usize::try_from(CHUNK_BYTES).expect("1 MiB fits");
-        let mut rest = chunk;
+        self.sums.add(chunk);
+        self.append(chunk)
+    }
+
+    /// Appends to the file, as far as that makes whole steps.
+    fn append(&mut self, mut rest: &[u8]) -> io::Result<()> {
+        let whole = usize::try_from(STEP_BYTES).expect("1 MiB fits");
         while !rest.is_empty() {
             let (taken, left) = rest.split_at(rest.len().min(whole - self.waiting.len()));
             self.waiting.extend_from_slice(taken);
@@ -100,16 +111,14 @@ impl SnapshotWriter {
         Ok(())
     }
 
-    /// Writes what waits as one chunk.
+    /// Writes what waits as one step.
     fn put(&mut self) -> io::Result<()> {
-        let at = self.header.len() as u64 + self.written;
-        self.file.write_at(&self.waiting, at)?;
-        self.sums.push(crc32c::crc32c(&self.waiting));
+        self.file.write_at(&self.waiting, self.written)?;
         self.written += self.waiting.len() as u64;
         self.waiting.clear();
         self.sync()?;
         if self.unhurried {
-            // Only a start reads it, or a follower that lags; and the next chunk's pages cost less where they are these once more.
+            // Only a start reads it, or a follower that lags; and the next step's pages cost less where they are these once more.
             self.file.uncache();
         }
         Ok(())
@@ -156,18 +165,17 @@ impl SnapshotWriter {
 
     /// All of it, synced, still under the name that it was written under.
     fn seal(mut self) -> io::Result<(SnapshotFile, Beside)> {
+        let (length, sums) = std::mem::take(&mut self.sums).finish();
+        let (footer, sum) = layout::footer(&self.header, length, &sums);
+        self.append(&footer)?;
         if !self.waiting.is_empty() {
             self.put()?;
         }
-        let (footer, sum) = layout::footer(&self.header, self.written, &self.sums);
-        let start = self.header.len() as u64;
-        self.file.write_at(&footer, start + self.written)?;
-        self.sync()?;
         let layout = Layout {
             head: self.head,
-            start,
-            length: self.written,
-            sums: self.sums,
+            start: self.header.len() as u64,
+            length,
+            sums,
             sum,
         };
         let file = SnapshotFile::new(self.file, self.index, layout);
