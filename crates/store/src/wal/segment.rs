@@ -9,8 +9,8 @@ use std::{
 
 use halley_env::{Disk, DiskFile};
 
-/// Zeros are written in pieces of this many bytes.
-const PIECE: usize = 1024 * 1024;
+/// Zeros are written in pieces of this many bytes. Each step clears one piece, and the disk writes no larger ones at once.
+const PIECE: usize = 128 * 1024;
 /// The first segment of a log while it is being made.
 const UNFINISHED: &str = "first.tmp";
 
