@@ -178,6 +178,7 @@ impl Group {
         let snapshot_room = SnapshotRoom::new(&ground.bookings, ground.segment_bytes);
         let (room, spawn) = (Arc::clone(&snapshot_room), Arc::clone(&env.spawn));
         let state = GroupState::new(id, Arc::clone(&machine), snapshots, room, spawn);
+        let closing = Arc::clone(&state.closing);
         let config = config(&name, ground.timing).validate();
         let config = Arc::new(config.map_err(|error| error.to_string())?);
         let starting = Raft::new(ground.me.get(), config, links, log, state);
@@ -185,7 +186,6 @@ impl Group {
             .await
             .map_err(|error| format!("{name}: {error}"))?;
         let leadership = Arc::new(Leadership::new(ground.me));
-        let closing = Arc::default();
         let watching = watching::watch(
             raft.clone(),
             name.clone(),

@@ -1,5 +1,5 @@
 //! What a node likes to know of itself and can do without: which snapshots it made when, and counters that
-//! survive restarts. Kept in sled, and rebuilt when sled finds it damaged.
+//! survive restarts. Kept in sled, and rebuilt when sled does not open, unless for a lock or for lack of room or of a descriptor.
 //!
 //! Invariant: nothing is decided by what stands here, and nothing that happens to it stops a node. All of it is
 //! in memory too; the database is written behind it and read at the start only.

@@ -241,13 +241,16 @@ impl Snapshots {
         let path = self.path(group, file.index);
         let unfinished = beside.take_name(&path)?;
         if let Err(error) = self.sync_names() {
-            // Nothing would remove it, and each new try would leave another.
+            // Nothing would remove it, and each new try would leave another. A listed one is durable, as this file or as the one before.
             let is_listed = (self.state().kept.get(&group))
                 .is_some_and(|files| files.contains_key(&file.index));
             if !is_listed && is_full(&error) {
                 self.disk.remove(&path)?;
             } else if !is_listed && is_out_of_descriptors(&error) {
-                self.disk.rename(&path, &unfinished)?;
+                if let Err(error) = self.disk.rename(&path, &unfinished) {
+                    self.disk.remove(&path)?;
+                    return Err(error);
+                }
                 *file.beside() = Some(Beside::new(Arc::clone(&self.disk), unfinished));
             }
             return Err(error);

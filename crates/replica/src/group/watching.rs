@@ -67,7 +67,7 @@ pub(super) async fn watch(
         }
     }
     if !closing.load(Ordering::Acquire) {
-        // A core that panicked has left none.
+        // A core that panicked leaves no cause here.
         let cause = raft.metrics().borrow_watched().running_state.clone().err();
         let cause = cause.map_or(String::new(), |cause| format!(": {cause}"));
         (ground.fatal)(format!("the Raft core of {name} has ended{cause}"));

@@ -5,7 +5,13 @@
 
 mod builder;
 
-use std::{fmt, io, sync::Arc};
+use std::{
+    fmt, io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt as _};
@@ -98,6 +104,8 @@ pub(crate) struct GroupState {
     /// Whoever writes a snapshot of it goes on only while this lives.
     wanted: Arc<()>,
     room: Arc<SnapshotRoom>,
+    /// Set by the group when it closes. Raft ends without waiting for a snapshot that is being installed.
+    pub(crate) closing: Arc<AtomicBool>,
 }
 
 impl GroupState {
@@ -118,6 +126,7 @@ impl GroupState {
             membership: StoredMembership::default(),
             wanted: Arc::default(),
             room,
+            closing: Arc::default(),
         }
     }
 }
@@ -210,7 +219,12 @@ impl RaftStateMachine<Types> for GroupState {
         away(spawn, move || restore(machine.as_ref(), &read)).await?;
         let keeping = || {
             let (snapshots, snapshot) = (self.snapshots.clone(), snapshot.clone());
-            away(spawn, move || keep(&snapshots, group, &snapshot))
+            let closing = Arc::clone(&self.closing);
+            away(spawn, move || match closing.load(Ordering::Acquire) {
+                // The directory may be another process's by now.
+                true => Err(io::Error::other("the group has ended")),
+                false => keep(&snapshots, group, &snapshot),
+            })
         };
         patiently(keeping).await?;
         self.applied = meta.last_log_id;

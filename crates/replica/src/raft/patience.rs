@@ -15,9 +15,13 @@ pub(super) async fn patiently<T, F>(work: impl Fn() -> F) -> io::Result<T>
 where
     F: Future<Output = io::Result<T>>,
 {
-    for _ in 1..limits::DESCRIPTOR_TRIES_MAX {
+    for tries in 1..limits::DESCRIPTOR_TRIES_MAX {
         match work().await {
-            Err(error) if is_out_of_descriptors(&error) => {}
+            Err(error) if is_out_of_descriptors(&error) => {
+                if tries == 1 {
+                    tracing::warn!(%error, "replication waits for an open file");
+                }
+            }
             done => return done,
         }
         Types::sleep(limits::DESCRIPTOR_AGAIN).await;

@@ -12,7 +12,7 @@ use crate::{
 
 /// The late replica has the snapshot, and waits before reading it.
 async fn about_to_install() -> Cluster {
-    let cluster = with_a_late_replica(1, 0, 500_000_000).await;
+    let cluster = with_a_late_replica(1, 3, 500_000_000).await;
     let pause = &cluster.places[LATE].hang.pause;
     pause.set(Within::Installing);
     until("it pauses", async || pause.count() == 1).await;
@@ -26,11 +26,13 @@ async fn its_end(cluster: &Cluster) -> String {
     std::mem::take(&mut *ended()).concat()
 }
 
-/// The late replica starts again, and has what the others have.
+/// The late replica loses its power, starts again with the disk that it had, and catches up.
 async fn catches_up_after_a_start(cluster: &mut Cluster) {
-    cluster.stop(LATE).await;
+    cluster.cut_power(LATE).await;
     cluster.start(LATE).await;
     cluster.served(LATE).await;
+    let aside = cluster.files(LATE, "/data/node.damaged-1");
+    assert!(aside.is_empty(), "{aside:?}");
     let leader = cluster.leader().await;
     until("it lacks nothing", async || {
         cluster.lacks(leader, LATE).await == 0
@@ -57,7 +59,7 @@ async fn a_leaders_snapshot_waits_for_a_descriptor() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replica_that_gets_no_descriptor_for_a_leaders_snapshot_ends_and_loses_nothing() {
+async fn a_replica_that_gets_no_descriptor_for_a_leaders_snapshot_ends_and_comes_back() {
     let mut cluster = about_to_install().await;
     let place = &cluster.places[LATE];
     place.disk.run_out_of_descriptors(true);
@@ -67,6 +69,18 @@ async fn a_replica_that_gets_no_descriptor_for_a_leaders_snapshot_ends_and_loses
 
     place.disk.run_out_of_descriptors(false);
     catches_up_after_a_start(&mut cluster).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_has_closed_installs_nothing() {
+    let mut cluster = about_to_install().await;
+    cluster.places[LATE].disk.run_out_of_descriptors(true);
+    cluster.places[LATE].hang.pause.end();
+    sleep(Duration::from_secs(1)).await;
+    cluster.stop(LATE).await;
+    cluster.places[LATE].disk.run_out_of_descriptors(false);
+    sleep(Duration::from_secs(1)).await;
+    assert!(cluster.snapshots(LATE).is_empty() && cluster.unfinished(LATE).is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -54,7 +54,7 @@ pub(super) struct Found {
 #[derive(Debug)]
 struct NotOpened {
     told: String,
-    /// Not where the cause says nothing about the database.
+    /// False where the cause lies outside the database.
     may_be_damaged: bool,
 }
 
@@ -309,5 +309,20 @@ impl Database {
     pub(super) fn remove_snapshot(&self, group: GroupId, index: u64) -> Result<(), String> {
         let removed = self.open().snapshots.remove(key(group, index));
         removed.map(drop).map_err(|error| error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::io::Errno;
+
+    use super::*;
+
+    #[test]
+    fn what_lacks_a_descriptor_is_not_taken_for_damaged() {
+        for (errno, may_be_damaged) in [(Errno::MFILE, false), (Errno::IO, true)] {
+            let error = NotOpened::from(sled::Error::Io(errno.into()));
+            assert_eq!(error.may_be_damaged, may_be_damaged, "{errno}");
+        }
     }
 }

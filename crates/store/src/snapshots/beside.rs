@@ -24,7 +24,7 @@ impl Beside {
         Self { disk, path }
     }
 
-    /// Gives it the name `own`; the one that it had.
+    /// Gives it the name `own`, and returns the name that it had.
     pub(super) fn take_name(mut self, own: &Path) -> io::Result<PathBuf> {
         let path = self.path.as_ref().expect("only this takes it");
         self.disk.rename(path, own)?;

@@ -343,3 +343,24 @@ fn it_is_written_in_whole_steps_wherever_head_and_content_end() {
         }
     }
 }
+
+#[test]
+fn a_cut_while_a_received_snapshot_waits_leaves_the_old_or_the_new() {
+    for seed in 0..32 {
+        let disk = MemoryDisk::new();
+        let snapshots = open(&disk).expect("opens");
+        put(&snapshots, 1, 10_000).expect("writes");
+        let mut writer = (snapshots.create(GROUP, 2, "head 2".into())).expect("begins");
+        writer.write(&content(2, 10_000)).expect("writes");
+        let file = writer.finish_beside().expect("is written");
+        disk.run_out_of_descriptors(true);
+        snapshots.install(GROUP, &file).expect_err("no sync");
+        disk.fail_after(0);
+        drop((file, snapshots));
+        disk.power_cut(&Seeded::new(seed));
+        disk.run_out_of_descriptors(false);
+        let found = open(&disk).expect("opens");
+        assert_eq!(found.damaged(), [] as [PathBuf; 0]);
+        assert_whole(&found.newest(GROUP).expect("there"), 10_000);
+    }
+}

@@ -9,7 +9,7 @@ use std::{
 
 use halley_env::{Disk, DiskFile};
 
-/// Zeros are written in pieces of this many bytes. Each step clears one piece, and the disk writes no larger ones at once.
+/// Zeros are written in pieces of this many bytes: a larger buffer takes longer to clear, and saves no system call.
 const PIECE: usize = 128 * 1024;
 /// The first segment of a log while it is being made.
 const UNFINISHED: &str = "first.tmp";
