@@ -4,7 +4,8 @@
 //! turns on this machine: each begins anew, is published to in every shape, and ends before the next begins. Halley
 //! answers after `fdatasync` by a majority, JetStream (a stream of three replicas, in files) from the page cache.
 //! From 2.15 on it has a second turn, in which it syncs before it answers too.
-//! The [`floor`] shows what the syncs alone cost a single publisher here. Loads for one node have a row for the leader and one for a follower.
+//! The [`floor`] shows what the syncs alone cost a single publisher here, and [`grpc_floor`] what they cost together with gRPC.
+//! Loads for one node have a row for the leader and one for a follower.
 //!
 //! `HALLEY_BENCH_DIR` and `HALLEY_BENCH_SECONDS` are those of `replicated`; `HALLEY_BENCH_TURNS` is how often each has its
 //! turn (5). An argument is the path of another Halley to compare with. A row has medians over the turns.
@@ -20,6 +21,8 @@ mod support;
 mod count;
 #[path = "publish/floor.rs"]
 mod floor;
+#[path = "publish/grpc_floor.rs"]
+mod grpc_floor;
 #[path = "publish/halley.rs"]
 mod halley;
 #[path = "publish/jetstream.rs"]
@@ -55,7 +58,7 @@ fn main() -> Result<(), String> {
                 .into_iter()
                 .map(|program| Side::Halley(Some(program))),
         )
-        .chain([Side::Floor])
+        .chain([Side::Floor, Side::GrpcFloor])
         .collect();
     if let Some(version) = jetstream::version() {
         println!("{version}");
@@ -82,7 +85,7 @@ fn main() -> Result<(), String> {
         }
     }
     let _ = std::fs::remove_dir_all(&root);
-    println!("\nmedians; CPU is that of all nodes (and of the floor's publisher), for one publish");
+    println!("\nmedians; CPU is that of all nodes (and of a floor's publisher), for one publish");
     for ((row, place), results) in &measured {
         println!(
             "{row:<34} {:<24} {}",

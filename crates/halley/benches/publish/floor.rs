@@ -8,6 +8,7 @@
 )]
 
 use std::{
+    fmt::Debug,
     fs::{self, File},
     io::{self, Read as _, Write as _},
     net::{TcpListener, TcpStream},
@@ -28,14 +29,15 @@ use crate::{
 const FILE_BYTES: u64 = 16 * 1024 * 1024;
 const PAGE: [u8; 4_096] = [0; _];
 
-struct Log {
+/// A node's file.
+pub(crate) struct Log {
     file: File,
     /// Bytes so far.
     stored: u64,
 }
 
 impl Log {
-    fn create(path: &Path) -> io::Result<Self> {
+    pub(crate) fn create(path: &Path) -> io::Result<Self> {
         let mut file = File::create(path)?;
         for _ in (0..=FILE_BYTES).step_by(PAGE.len()) {
             file.write_all(&PAGE)?;
@@ -44,7 +46,7 @@ impl Log {
         Ok(Self { file, stored: 0 })
     }
 
-    fn store(&mut self, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) fn store(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all_at(bytes, self.stored % FILE_BYTES)?;
         self.stored += bytes.len() as u64;
         self.file.sync_data()
@@ -52,7 +54,7 @@ impl Log {
 }
 
 /// The two ends of a connection.
-fn connection() -> io::Result<(TcpStream, TcpStream)> {
+pub(crate) fn connection() -> io::Result<(TcpStream, TcpStream)> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let here = TcpStream::connect(listener.local_addr()?)?;
     let (there, _) = listener.accept()?;
@@ -78,23 +80,27 @@ fn serve(mut log: Log, mut from: TcpStream, mut follower: Option<TcpStream>) -> 
     Ok(())
 }
 
+/// What the nodes and the publisher have used, all of which are in this process.
+pub(crate) fn own_processor_time() -> Duration {
+    processor_time(&[i32::try_from(std::process::id()).expect("a process number")])
+}
+
 /// Publishes one event after the other for `time`.
 fn publish(leader: &mut TcpStream, time: Duration) -> io::Result<Measured> {
-    let own = [i32::try_from(std::process::id()).expect("a process number")];
     let (mut event, mut count) = ([b'x'; BYTES], 0);
-    let (begin, spent) = (Instant::now(), processor_time(&own));
+    let (begin, spent) = (Instant::now(), own_processor_time());
     while begin.elapsed() < time {
         leader.write_all(&event)?;
         leader.read_exact(&mut event)?;
         count += 1;
     }
     let rate = f64::from(count) / begin.elapsed().as_secs_f64();
-    let each = (processor_time(&own) - spent) / count.max(1);
+    let each = (own_processor_time() - spent) / count.max(1);
     Ok(Measured::Rate(rate, each))
 }
 
-fn measure(data: &Path, time: Duration) -> io::Result<Measured> {
-    fs::create_dir_all(data)?;
+/// With the nodes' files in `data`.
+pub(crate) fn measure(data: &Path, time: Duration) -> io::Result<Measured> {
     thread::scope(|threads| {
         let start = |name, follower| {
             let (log, (to, from)) = (Log::create(&data.join(name))?, connection()?);
@@ -107,9 +113,15 @@ fn measure(data: &Path, time: Duration) -> io::Result<Measured> {
     })
 }
 
-pub(crate) fn turn(root: &Path, time: Duration) -> Vec<(Row, Measured)> {
+/// The turn of this floor or another, which has its own way to `measure`.
+pub(crate) fn turn<E: Debug>(
+    measure: fn(&Path, Duration) -> Result<Measured, E>,
+    root: &Path,
+    time: Duration,
+) -> Vec<(Row, Measured)> {
     let data = root.join("floor");
+    fs::create_dir_all(&data).expect("the directory can be made");
     let measured = measure(&data, time);
-    let _never_made = fs::remove_dir_all(&data);
+    fs::remove_dir_all(&data).expect("the directory can be removed");
     vec![(Row::Single(At::Leader), measured.expect("the floor runs"))]
 }

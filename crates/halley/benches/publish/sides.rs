@@ -7,7 +7,7 @@ use std::{
 };
 
 use crate::{
-    floor, halley,
+    floor, grpc_floor, halley,
     jetstream::{self, Syncs},
     load::{By, Shape},
     support::At,
@@ -19,6 +19,8 @@ pub(crate) enum Side {
     Halley(Option<PathBuf>),
     /// Two files that are written and synced, and nothing else.
     Floor,
+    /// The same with gRPC to the leader and to its follower.
+    GrpcFloor,
     /// Three `nats-server`.
     JetStream(Syncs),
 }
@@ -29,6 +31,7 @@ impl fmt::Display for Side {
             Self::Halley(None) => f.pad("Halley"),
             Self::Halley(Some(program)) => f.pad(&program.to_string_lossy()),
             Self::Floor => f.pad("floor"),
+            Self::GrpcFloor => f.pad("floor with gRPC"),
             Self::JetStream(Syncs::Later) => f.pad("JetStream"),
             Self::JetStream(Syncs::Always) => f.pad("JetStream that syncs"),
         }
@@ -40,7 +43,8 @@ impl Side {
     pub(crate) fn turn(&self, root: &Path, time: Duration) -> Vec<(Row, Measured)> {
         match self {
             Self::Halley(program) => halley::turn(program.as_deref(), root, time),
-            Self::Floor => floor::turn(root, time),
+            Self::Floor => floor::turn(floor::measure, root, time),
+            Self::GrpcFloor => floor::turn(grpc_floor::measure, root, time),
             Self::JetStream(syncs) => jetstream::turn(*syncs, root, time),
         }
     }
