@@ -14,8 +14,6 @@ use rustix::{
 };
 use thiserror::Error;
 
-use crate::system_disk::AboutPath;
-
 /// The table of descriptors is the process's, and so is what is kept back of it.
 static KEPT: Mutex<Kept> = Mutex::new(Kept {
     size: 0,
@@ -79,15 +77,8 @@ pub fn keep_descriptors_back(count: usize) {
 /// Whether the error says that there is no descriptor left: one may be free later.
 #[must_use]
 pub fn is_out_of_descriptors(error: &io::Error) -> bool {
-    let by_number = |error: &io::Error| {
-        let errno = Errno::from_io_error(error);
-        matches!(errno, Some(Errno::MFILE | Errno::NFILE))
-    };
-    let inner = error.get_ref();
-    let about = inner.and_then(|inner| inner.downcast_ref::<AboutPath>());
-    by_number(error)
-        || inner.is_some_and(|inner| inner.is::<OutOfDescriptors>())
-        || about.is_some_and(|about| is_out_of_descriptors(&about.reason))
+    // The kind outlasts copying and wrapping, which the number does not. It has no stable name.
+    error.kind() == io::Error::from(Errno::MFILE).kind()
 }
 
 /// The same error; one that says that this process has no descriptor left also names the limit.
@@ -96,10 +87,8 @@ pub fn naming_the_limit(error: io::Error) -> io::Error {
     if Errno::from_io_error(&error) != Some(Errno::MFILE) {
         return error;
     }
-    io::Error::other(OutOfDescriptors {
-        reason: error,
-        open_max: descriptors_max(),
-    })
+    let (reason, open_max) = (error, descriptors_max());
+    io::Error::new(reason.kind(), OutOfDescriptors { reason, open_max })
 }
 
 /// Opens something of the disk, with a descriptor that was kept back where there is no other.
@@ -143,6 +132,16 @@ mod tests {
         let other = naming_the_limit(Errno::NOSPC.into());
         assert!(!is_out_of_descriptors(&other));
         assert_eq!(other.kind(), io::ErrorKind::StorageFull);
+    }
+
+    #[test]
+    fn it_is_known_in_a_copy_and_no_other_error_passes_for_it() {
+        let is_of_descriptors = |number: &i32| {
+            let error = io::Error::from_raw_os_error(*number);
+            is_out_of_descriptors(&io::Error::new(error.kind(), error.to_string()))
+        };
+        let found: Vec<_> = (1..200).filter(is_of_descriptors).collect();
+        assert_eq!(found, [Errno::NFILE, Errno::MFILE].map(Errno::raw_os_error));
     }
 
     #[test]

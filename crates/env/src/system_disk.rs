@@ -80,9 +80,9 @@ fn about(path: &Path) -> impl Fn(io::Error) -> io::Error + '_ {
 /// What the operating system said, and of what.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {reason}", path.display())]
-pub(crate) struct AboutPath {
+struct AboutPath {
     path: PathBuf,
-    pub(crate) reason: io::Error,
+    reason: io::Error,
 }
 
 impl DiskFile for Named {

@@ -321,8 +321,11 @@ mod tests {
     #[test]
     fn what_lacks_a_descriptor_is_not_taken_for_damaged() {
         for (errno, may_be_damaged) in [(Errno::MFILE, false), (Errno::IO, true)] {
-            let error = NotOpened::from(sled::Error::Io(errno.into()));
-            assert_eq!(error.may_be_damaged, may_be_damaged, "{errno}");
+            let error = sled::Error::Io(errno.into());
+            let copy = error.clone();
+            for error in [copy.clone(), copy, error].map(NotOpened::from) {
+                assert_eq!(error.may_be_damaged, may_be_damaged, "{}", error.told);
+            }
         }
     }
 }
