@@ -2,15 +2,21 @@
 //!
 //! Invariant: all groups of a node send their heartbeats at the same moments. By Raft's own timers an idle node would wake for each.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    error::Error as _,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
-use openraft::{ServerState, async_runtime::WatchReceiver as _};
+use openraft::{AnyError, ServerState, async_runtime::WatchReceiver as _, errors::Fatal};
 
 use super::{Ground, OwnRaft, leadership::Leadership};
-use crate::{identity::NodeId, raft::Runtime};
+use crate::{
+    identity::NodeId,
+    raft::{Runtime, Types},
+};
 
 /// Runs until Raft's core has ended.
 pub(super) async fn watch(
@@ -69,7 +75,15 @@ pub(super) async fn watch(
     if !closing.load(Ordering::Acquire) {
         // A core that panicked leaves no cause here.
         let cause = raft.metrics().borrow_watched().running_state.clone().err();
-        let cause = cause.map_or(String::new(), |cause| format!(": {cause}"));
+        let cause = cause.map_or(String::new(), |cause| format!(": {}", cause_of(&cause)));
         (ground.fatal)(format!("the Raft core of {name} has ended{cause}"));
+    }
+}
+
+/// What the disk has said, without the places in the log and the names of types that Raft puts before it. Raft has logged those.
+fn cause_of(fatal: &Fatal<Types>) -> String {
+    match fatal.source().and_then(|it| it.downcast_ref::<AnyError>()) {
+        Some(said) => said.clone().with_type(None::<&str>).to_string(),
+        None => fatal.to_string(),
     }
 }

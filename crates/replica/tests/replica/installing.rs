@@ -1,7 +1,9 @@
 //! A leader's snapshot has come whole, and then the disk fails the replica that installs it.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
+use halley_log::{HistoryStart, ReadAnswer, ReadQuery, ShardLog as _};
+use halley_shard::{Budget, ChannelName, Event, Item, Next, Revision, ShardId};
 use tokio::time::sleep;
 
 use crate::{
@@ -26,7 +28,26 @@ async fn its_end(cluster: &Cluster) -> String {
     std::mem::take(&mut *ended()).concat()
 }
 
-/// The late replica loses its power, starts again with the disk that it had, and catches up.
+/// The events that a replica itself has.
+async fn events(cluster: &Cluster, node: usize) -> Vec<Item<Arc<Event>>> {
+    let query = ReadQuery::History {
+        channel: ChannelName::parse(&cluster.channel_of_each_shard()[0]).expect("a name"),
+        start: HistoryStart::Last(u16::MAX),
+        budget: Budget {
+            items: 1_000,
+            bytes: 100_000_000,
+            scanned: 1_000,
+        },
+    };
+    let (replica, deadline) = (cluster.replica(node), Duration::from_secs(10));
+    let read = replica.read(ShardId::new(0), query, Revision::ZERO, deadline);
+    match read.await {
+        Ok(ReadAnswer::History(Next::Items { items, .. })) => items,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// The late replica loses its power, starts again with the disk that it had, and comes to have the leader's events.
 async fn catches_up_after_a_start(cluster: &mut Cluster) {
     cluster.cut_power(LATE).await;
     cluster.start(LATE).await;
@@ -36,6 +57,12 @@ async fn catches_up_after_a_start(cluster: &mut Cluster) {
     let leader = cluster.leader().await;
     until("it lacks nothing", async || {
         cluster.lacks(leader, LATE).await == 0
+    })
+    .await;
+    let wanted = events(cluster, leader).await;
+    assert_eq!(wanted.len(), 100, "as many as a channel keeps");
+    until("it has the same events", async || {
+        events(cluster, LATE).await == wanted
     })
     .await;
     cluster.assert_nobody_ended();
@@ -65,7 +92,10 @@ async fn a_replica_that_gets_no_descriptor_for_a_leaders_snapshot_ends_and_comes
     place.disk.run_out_of_descriptors(true);
     place.hang.pause.end();
     let why = its_end(&cluster).await;
-    assert!(why.contains("open files"), "{why}");
+    assert!(
+        why.starts_with("the Raft core of shard 0 has ended: Too many open files"),
+        "{why}"
+    );
 
     place.disk.run_out_of_descriptors(false);
     catches_up_after_a_start(&mut cluster).await;
@@ -92,7 +122,8 @@ async fn a_leaders_snapshot_that_cannot_be_read_to_its_end_never_counts() {
     flipped.expect("it is there");
     place.hang.pause.end();
     let why = its_end(&cluster).await;
-    assert!(why.contains("is not what was written"), "{why}");
+    let cause = "the snapshot's content at 2097152 is not what was written";
+    assert_eq!(why, format!("the Raft core of shard 0 has ended: {cause}"));
     assert!(cluster.snapshots(LATE).is_empty());
 
     catches_up_after_a_start(&mut cluster).await;
