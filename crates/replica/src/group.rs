@@ -28,7 +28,7 @@ use halley_store::{GroupId, Snapshots, Wal};
 use openraft::{
     Config, Raft, SnapshotPolicy, StepDownPolicy,
     errors::ClientWriteError,
-    raft::{AppendEntriesRequest, ClientWriteResult, TransferLeaderRequest},
+    raft::{AppendEntriesRequest, ClientWriteResult},
 };
 use tokio::sync::oneshot;
 
@@ -47,6 +47,7 @@ use crate::{
         message::AppendedForm,
         network::Links,
         unwritten::Unwritten,
+        voting::Voting,
     },
     room::{Bookings, Intake},
 };
@@ -95,6 +96,7 @@ pub(crate) struct Group {
     /// This node may stand for election.
     stands: AtomicBool,
     refused_candidate: refused_candidate::RefusedCandidate,
+    voting: Arc<Voting>,
     closing: Arc<AtomicBool>,
     growth: Mutex<growth::Growth>,
     lagging: Arc<Lagging>,
@@ -156,7 +158,7 @@ impl Group {
     ) -> Result<Arc<Self>, String> {
         let env = &ground.env;
         let log = GroupLog::new(ground.wal.clone(), id).reading_away(Arc::clone(&env.spawn));
-        let unwritten = log.unwritten();
+        let (unwritten, voting) = (log.unwritten(), log.voting());
         let lagging = Lagging::new(ground.wal.clone(), id);
         let links = Links::new(
             ground.asker.clone(),
@@ -202,6 +204,7 @@ impl Group {
             leadership,
             stands: AtomicBool::new(false),
             refused_candidate: refused_candidate::RefusedCandidate::default(),
+            voting,
             closing,
             growth: Mutex::default(),
             lagging,
@@ -265,9 +268,9 @@ impl Group {
         self.clock().monotonic().saturating_sub(appended_at)
     }
 
-    /// Whether this node has led or heard a leader lately, and so expects to hear of the next one as soon as there is one.
+    /// Whether this node has led, heard a leader or voted lately, and so expects to hear of the next one as soon as there is one.
     pub(crate) fn hears_of_leaders(&self) -> bool {
-        self.had_leader_within(limits::LEADER_SILENT_MAX)
+        self.had_leader_within(limits::LEADER_SILENT_MAX) || self.voting.awaits_winner()
     }
 
     /// Whether this node has led or heard a leader as `lately` as that.
@@ -342,13 +345,7 @@ impl Group {
                     Err(error) => Say::Refused(error.to_string()),
                 }
             }
-            Ask::Transfer(form) => {
-                let request: TransferLeaderRequest<Types> = form.into();
-                match self.within(self.raft.handle_transfer_leader(request)).await {
-                    Ok(taken) => Say::Transferred(taken.is_ok()),
-                    Err(error) => Say::Refused(error.to_string()),
-                }
-            }
+            Ask::Transfer(form) => self.answer_transfer(form.into()).await,
             Ask::HandOver(to) => {
                 let Some(to) = NodeId::new(to) else {
                     return Say::Refused("no node".into());

@@ -21,7 +21,7 @@ mod spare;
 mod told;
 mod unanswered;
 pub(crate) mod unwritten;
-mod voting;
+pub(crate) mod voting;
 
 use std::fmt;
 

@@ -99,9 +99,12 @@ impl Group {
     /// which slows their streams down for long.
     fn wait_for_majority(&self) -> Option<Duration> {
         let refused_after = self.ground.timing.election_max;
-        let silence = match self.silence_of_majority() {
-            Some(silence) => silence,
-            None => refused_after + self.leadership.led_for(self.clock().monotonic()),
+        let (silence, awaited) = match self.silence_of_majority() {
+            Some(silence) => (silence, limits::MAJORITY_AWAITED_MAX),
+            None => {
+                let led_for = self.leadership.led_for(self.clock().monotonic());
+                (refused_after + led_for, limits::FIRST_MAJORITY_AWAITED_MAX)
+            }
         };
         // The entry takes a moment to get there.
         if silence < refused_after * 7 / 8 || self.known_voters().len() <= 1 {
@@ -109,7 +112,7 @@ impl Group {
         }
         // Answers that come late are in time again once the lines have brought here all that waits.
         let unheard = silence.min(self.since_any_answer().unwrap_or(Duration::MAX));
-        let for_any = (refused_after + limits::MAJORITY_AWAITED_MAX).saturating_sub(unheard);
+        let for_any = (refused_after + awaited).saturating_sub(unheard);
         let in_all = (refused_after + limits::LATE_MAJORITY_AWAITED_MAX).saturating_sub(silence);
         Some(for_any.min(in_all)).filter(|left| !left.is_zero())
     }

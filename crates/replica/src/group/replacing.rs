@@ -9,7 +9,7 @@ use crate::{
     identity::NodeId,
     limits,
     question::Say,
-    raft::{Vote, message::VoteRequestForm},
+    raft::{Types, Vote, message::VoteRequestForm},
 };
 
 impl Group {
@@ -57,6 +57,19 @@ impl Group {
             let raft = self.raft.clone();
             let standing = async move { raft.trigger().elect(true).await };
             let _ended = self.within(standing).await;
+        }
+    }
+
+    /// Answers a leader that hands over, to this node or another.
+    pub(super) async fn answer_transfer(&self, request: TransferLeaderRequest<Types>) -> Say {
+        // One that comes after its successor was heard would delay the election after that.
+        let is_current = self.leadership.heard().newest_vote() == Some(*request.from_leader());
+        if is_current && *request.to_node_id() != self.ground.me.get() {
+            self.voting.note_handing_over();
+        }
+        match self.within(self.raft.handle_transfer_leader(request)).await {
+            Ok(taken) => Say::Transferred(taken.is_ok()),
+            Err(error) => Say::Refused(error.to_string()),
         }
     }
 

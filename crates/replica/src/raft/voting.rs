@@ -1,7 +1,8 @@
 //! Elections that wait for disks. Raft begins the next one after `election_max` at the latest, which voids the votes that are
 //! still being synced for the last: where syncs take longer, none would ever end.
 //!
-//! Invariant: this only keeps a node from standing, for at most [`VOTE_ANSWER_MAX`] at a time. It refuses nobody a vote.
+//! Invariant: this only keeps a node from standing, and from looking elsewhere for a leader, for at most [`VOTE_ANSWER_MAX`] at a
+//! time. It refuses nobody a vote.
 
 use std::{
     collections::BTreeMap,
@@ -27,9 +28,11 @@ pub(crate) struct Voting(Mutex<State>);
 struct State {
     /// Alive while the newest request for a node's vote waits for its answer.
     awaited: BTreeMap<NodeId, Weak<()>>,
+    /// Until when the vote that is being synced is waited for.
+    synced_by: Option<Instant>,
     /// Until when whoever has this node's vote may take to be heard.
     heard_by: Option<Instant>,
-    /// The same of the successor to whom this node hands over, until a leader is heard.
+    /// The same of the successor to whom the leader hands over, until a leader is heard.
     succeeded_by: Option<Instant>,
 }
 
@@ -41,17 +44,19 @@ impl Voting {
     /// What `sync` of this node's own `vote` comes to.
     pub(super) async fn syncing<T>(&self, vote: Vote, sync: impl Future<Output = T>) -> T {
         let began = Instant::now();
+        self.state().synced_by = Some(began + VOTE_ANSWER_MAX);
         let synced = sync.await;
         let left = (began.elapsed() * SYNCS_UNTIL_HEARD).min(VOTE_ANSWER_MAX);
         let mut state = self.state();
+        state.synced_by = None;
         state.heard_by = Some(Instant::now() + left);
         state.succeeded_by.take_if(|_| vote.committed);
         synced
     }
 
-    /// This node hands over. Raft would stand again after `election_max` at the latest, and defeat a successor that is
-    /// still syncing, before it asks for votes or before it says that it has won.
-    pub(super) fn note_handing_over(&self) {
+    /// The leader, which may be this node, hands over to another. Raft would stand here after `election_max` at the latest, and defeat
+    /// a successor that is still syncing, before it asks for votes or before it says that it has won.
+    pub(crate) fn note_handing_over(&self) {
         // Further tries do not prolong it: this node may be the only one that can win.
         let by = Instant::now() + SUCCESSOR_AWAITED_MAX;
         self.state().succeeded_by.get_or_insert(by);
@@ -62,6 +67,12 @@ impl Voting {
         let awaited = Arc::new(());
         self.state().awaited.insert(voter, Arc::downgrade(&awaited));
         request.await
+    }
+
+    /// Whether this node takes part in an election whose winner has had no time yet to be heard.
+    pub(crate) fn awaits_winner(&self) -> bool {
+        let state = self.state();
+        state.synced_by.max(state.heard_by).max(state.succeeded_by) > Some(Instant::now())
     }
 
     /// Whether it is too early to ask `voter` about another election.
@@ -77,7 +88,9 @@ impl Voting {
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::advance;
+    use std::time::Duration;
+
+    use tokio::time::{advance, sleep};
 
     use super::*;
 
@@ -95,6 +108,23 @@ mod tests {
             }
             voting.note_handing_over();
             assert!(!voting.is_under_way(voter));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_winner_is_awaited_by_how_long_a_vote_takes_and_not_behind_a_disk_that_hangs() {
+        let (voting, vote) = (Voting::default(), Vote::new(1, 2));
+        voting.syncing(vote, async {}).await;
+        assert!(!voting.awaits_winner());
+        for (sync, awaited) in [(500, 2_000), (60_000, 3_000)] {
+            let syncing = voting.syncing(vote, sleep(Duration::from_millis(sync)));
+            let watching = async {
+                sleep(Duration::from_millis(awaited - 10)).await;
+                assert!(voting.awaits_winner(), "{sync}");
+                sleep(Duration::from_millis(20)).await;
+                assert!(!voting.awaits_winner(), "{sync}");
+            };
+            tokio::join!(syncing, watching);
         }
     }
 }

@@ -24,6 +24,7 @@ mod replacing;
 mod retention;
 mod shortages;
 mod silent;
+mod slow_elections;
 mod slow_replicas;
 mod small_disks;
 mod snapshots;
