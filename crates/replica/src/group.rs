@@ -268,7 +268,7 @@ impl Group {
         self.clock().monotonic().saturating_sub(appended_at)
     }
 
-    /// Whether this node has led, heard a leader or voted lately, and so expects to hear of the next one as soon as there is one.
+    /// Whether this node has led or heard a leader lately, or takes part in replacing one, and so expects to hear of the next one at once.
     pub(crate) fn hears_of_leaders(&self) -> bool {
         self.had_leader_within(limits::LEADER_SILENT_MAX) || self.voting.awaits_winner()
     }

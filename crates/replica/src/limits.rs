@@ -39,10 +39,10 @@ pub(crate) const UNWRITTEN_BYTES_MAX: u64 = 16 * 1024 * 1024;
 pub(crate) const UNWRITTEN_OVERHEAD_BYTES: u64 = 256;
 /// How much longer than Raft a leader waits for the majority's answer before it refuses entries.
 pub(crate) const MAJORITY_AWAITED_MAX: Duration = Duration::from_secs(1);
-/// The same of a new leader: its followers sync a vote and then its first entry, each perhaps behind another sync.
-pub(crate) const FIRST_MAJORITY_AWAITED_MAX: Duration = APPEND_ANSWER_MAX;
 /// The same, while answers keep coming that are too late for Raft.
 pub(crate) const LATE_MAJORITY_AWAITED_MAX: Duration = Duration::from_secs(5);
+/// How long a new leader waits for it: its followers sync a vote and then its first entry, each perhaps behind another sync.
+pub(crate) const FIRST_MAJORITY_AWAITED_MAX: Duration = APPEND_ANSWER_MAX;
 /// How long a leader that hands over waits for its successor before it refuses entries.
 pub(crate) const SUCCESSOR_AWAITED_MAX: Duration = Duration::from_secs(2);
 /// Bytes of one message of a snapshot on its way.

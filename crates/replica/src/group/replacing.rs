@@ -23,6 +23,8 @@ impl Group {
         if !last.committed || last.leader_id.node_id != gone.get() {
             return;
         }
+        // Its successor may lack entries, which it gets no more.
+        self.voting.end_hand_over();
         // Raft frees the vote for whoever the leadership is handed to. That is somebody else here: nobody stands by this.
         let freeing = TransferLeaderRequest::new(last, gone.get(), None);
         let _ended = self.within(self.raft.handle_transfer_leader(freeing)).await;

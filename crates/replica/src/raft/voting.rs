@@ -1,8 +1,8 @@
 //! Elections that wait for disks. Raft begins the next one after `election_max` at the latest, which voids the votes that are
 //! still being synced for the last: where syncs take longer, none would ever end.
 //!
-//! Invariant: this only keeps a node from standing, and from looking elsewhere for a leader, for at most [`VOTE_ANSWER_MAX`] at a
-//! time. It refuses nobody a vote.
+//! Invariant: this only keeps a node from standing, for at most [`VOTE_ANSWER_MAX`] at a time, and from looking elsewhere for a
+//! leader: as long during a vote's sync, and again after it. It refuses nobody a vote.
 
 use std::{
     collections::BTreeMap,
@@ -60,6 +60,11 @@ impl Voting {
         // Further tries do not prolong it: this node may be the only one that can win.
         let by = Instant::now() + SUCCESSOR_AWAITED_MAX;
         self.state().succeeded_by.get_or_insert(by);
+    }
+
+    /// No successor is waited for any more.
+    pub(crate) fn end_hand_over(&self) {
+        self.state().succeeded_by = None;
     }
 
     /// What the `request` for the vote of `voter` comes to.
