@@ -187,10 +187,13 @@ async fn news_of_a_hand_over_that_is_past_delay_no_election() {
         cluster.replica(old).hand_over(Duration::from_secs(3)).await;
         sleep(delay * 2).await;
         cluster.net.heal();
-        let new = cluster.leader().await;
-        // A replica that goes down stands last, so it is up to the third.
+        let (new, term) = (cluster.leader().await, cluster.term().await);
         cluster.net.silence(&cluster.address(new));
-        stores_soon(&cluster, 3 - old - new, &format!("step {step}")).await;
+        let third = 3 - old - new;
+        stores_soon(&cluster, third, &format!("step {step}")).await;
+        // The one that goes down stands only where the third has not in time.
+        let (leader, now) = cluster.leaders(third).await.swap_remove(1);
+        assert_eq!((&leader, now), (&cluster.places[third].name, term + 1));
         end(cluster).await;
     }
 }
