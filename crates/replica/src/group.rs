@@ -28,7 +28,7 @@ use halley_store::{GroupId, Snapshots, Wal};
 use openraft::{
     Config, Raft, SnapshotPolicy, StepDownPolicy,
     errors::ClientWriteError,
-    raft::{AppendEntriesRequest, ClientWriteResult},
+    raft::{AppendEntriesRequest, ClientWriteResult, TransferLeaderRequest},
 };
 use tokio::sync::oneshot;
 
@@ -345,7 +345,13 @@ impl Group {
                     Err(error) => Say::Refused(error.to_string()),
                 }
             }
-            Ask::Transfer(form) => self.answer_transfer(form.into()).await,
+            Ask::Transfer(form) => {
+                let request: TransferLeaderRequest<Types> = form.into();
+                match self.within(self.raft.handle_transfer_leader(request)).await {
+                    Ok(taken) => Say::Transferred(taken.is_ok()),
+                    Err(error) => Say::Refused(error.to_string()),
+                }
+            }
             Ask::HandOver(to) => {
                 let Some(to) = NodeId::new(to) else {
                     return Say::Refused("no node".into());

@@ -48,11 +48,6 @@ impl Heard {
         self.higher
             .map_or(self.leader, |vote| NodeId::new(vote.leader_id.node_id))
     }
-
-    /// The highest that this node knows of.
-    pub(super) fn newest_vote(&self) -> Option<Vote> {
-        self.higher.or(self.vote)
-    }
 }
 
 impl Leadership {
@@ -87,7 +82,7 @@ impl Leadership {
     pub(super) fn note_append(&self, vote: Vote, now: Duration) {
         let mut heard = self.heard();
         heard.appended_at = now;
-        if Some(vote) > heard.newest_vote() {
+        if Some(vote) > heard.higher.or(heard.vote) {
             heard.higher = Some(vote);
             drop(heard);
             self.changed.notify_waiters();

@@ -9,7 +9,7 @@ use crate::{
     identity::NodeId,
     limits,
     question::Say,
-    raft::{Types, Vote, message::VoteRequestForm},
+    raft::{Vote, message::VoteRequestForm},
 };
 
 impl Group {
@@ -23,8 +23,6 @@ impl Group {
         if !last.committed || last.leader_id.node_id != gone.get() {
             return;
         }
-        // Its successor may lack entries, which it gets no more.
-        self.voting.end_hand_over();
         // Raft frees the vote for whoever the leadership is handed to. That is somebody else here: nobody stands by this.
         let freeing = TransferLeaderRequest::new(last, gone.get(), None);
         let _ended = self.within(self.raft.handle_transfer_leader(freeing)).await;
@@ -59,19 +57,6 @@ impl Group {
             let raft = self.raft.clone();
             let standing = async move { raft.trigger().elect(true).await };
             let _ended = self.within(standing).await;
-        }
-    }
-
-    /// Answers a leader that hands over, to this node or another.
-    pub(super) async fn answer_transfer(&self, request: TransferLeaderRequest<Types>) -> Say {
-        // One that comes after its successor was heard would delay the election after that.
-        let is_current = self.leadership.heard().newest_vote() == Some(*request.from_leader());
-        if is_current && *request.to_node_id() != self.ground.me.get() {
-            self.voting.note_handing_over();
-        }
-        match self.within(self.raft.handle_transfer_leader(request)).await {
-            Ok(taken) => Say::Transferred(taken.is_ok()),
-            Err(error) => Say::Refused(error.to_string()),
         }
     }
 

@@ -38,10 +38,8 @@ impl Node {
             self.keep_members(&mut waits).await;
             let is_out = self.is_replaced() || self.is_old();
             // Whoever leads brings a newcomer up to date, and a node that is to go may not reach the one in its place.
-            let goes = is_out || self.handing_over.load(Ordering::Acquire);
-            for group in self.groups().iter().filter(|group| group.leads()) {
-                // Nobody but the successor stands during a hand-over, so one that is lost must be passed over.
-                if goes || group.hands_over() {
+            if is_out || self.handing_over.load(Ordering::Acquire) {
+                for group in self.groups().iter().filter(|group| group.leads()) {
                     self.hand_group_over(group).await;
                 }
             }

@@ -32,7 +32,7 @@ struct State {
     synced_by: Option<Instant>,
     /// Until when whoever has this node's vote may take to be heard.
     heard_by: Option<Instant>,
-    /// The same of the successor to whom the leader hands over, until a leader is heard.
+    /// The same of the successor to whom this node hands over, until a leader is heard.
     succeeded_by: Option<Instant>,
 }
 
@@ -54,17 +54,12 @@ impl Voting {
         synced
     }
 
-    /// The leader, which may be this node, hands over to another. Raft would stand here after `election_max` at the latest, and defeat
-    /// a successor that is still syncing, before it asks for votes or before it says that it has won.
-    pub(crate) fn note_handing_over(&self) {
+    /// This node hands over. Raft would stand again after `election_max` at the latest, and defeat a successor that is
+    /// still syncing, before it asks for votes or before it says that it has won.
+    pub(super) fn note_handing_over(&self) {
         // Further tries do not prolong it: this node may be the only one that can win.
         let by = Instant::now() + SUCCESSOR_AWAITED_MAX;
         self.state().succeeded_by.get_or_insert(by);
-    }
-
-    /// No successor is waited for any more.
-    pub(crate) fn end_hand_over(&self) {
-        self.state().succeeded_by = None;
     }
 
     /// What the `request` for the vote of `voter` comes to.

@@ -1,9 +1,9 @@
-//! Changes of leader that take seconds, because each vote waits for a slow disk; and that nobody waits so long for one that is over.
+//! Changes of leader that take seconds, because each vote waits for a slow disk.
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::cluster::{self, Cluster};
 
@@ -16,9 +16,7 @@ fn delay_all_syncs(cluster: &Cluster, ms: u64) {
 /// Its replicas would go on working beside those of the next case.
 async fn end(mut cluster: Cluster) {
     for node in 0..cluster.places.len() {
-        if cluster.places[node].replica.is_some() {
-            cluster.cut_power(node).await;
-        }
+        cluster.cut_power(node).await;
     }
 }
 
@@ -30,41 +28,6 @@ async fn publish_steadily(cluster: &Cluster, node: usize, channel: &str) -> Vec<
         published.expect("it is stored")
     });
     join_all(publishes).await
-}
-
-/// Whether each replica is among the `leaders` of the shards, which come behind that of meta.
-fn is_spread(cluster: &Cluster, leaders: &[(String, u64)]) -> bool {
-    let leads = |name: &String| leaders[1..].iter().any(|(leader, _)| leader == name);
-    cluster.places.iter().all(|place| leads(&place.name))
-}
-
-/// Where another than the chosen replica wins, the leaderships are still uneven, and the next move stops publishers again.
-#[tokio::test(start_paused = true)]
-async fn spreading_moves_no_shard_twice() {
-    for seed in cluster::seeds(120..123) {
-        for (sync_ms, is_busy) in [(400, false), (400, true), (700, true)] {
-            let mut cluster = Cluster::new(3, seed);
-            cluster.shards = 3;
-            cluster.start_all().await;
-            cluster.served(0).await;
-            let before = cluster.leaders(0).await;
-            assert!(!is_spread(&cluster, &before), "{before:?}");
-            delay_all_syncs(&cluster, sync_ms);
-            let mut channels = cluster.channel_of_each_shard();
-            channels.retain(|_| is_busy);
-            for _ in 0..3 {
-                let publishers = channels.iter().map(|it| publish_steadily(&cluster, 0, it));
-                tokio::join!(join_all(publishers), sleep(Duration::from_secs(10)));
-            }
-            let after = cluster.leaders(0).await;
-            let case = format!("seed {seed}, {sync_ms} ms, {is_busy}: {after:?}");
-            assert!(is_spread(&cluster, &after), "{case}");
-            for ((_, before), (_, after)) in before.iter().zip(&after).skip(1) {
-                assert!(*after <= before + 1, "{case}");
-            }
-            end(cluster).await;
-        }
-    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -112,88 +75,5 @@ async fn publishes_keep_their_order_where_the_leader_is_lost() {
             }
             end(cluster).await;
         }
-    }
-}
-
-/// Asserts that `node` has a publish stored in each shard sooner than a successor is waited for.
-async fn stores_soon(cluster: &Cluster, node: usize, case: &str) {
-    let stored = timeout(Duration::from_millis(1_200), cluster.stores(node)).await;
-    assert_eq!(stored, Ok(true), "{case}");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_successor_that_spreading_has_chosen_is_passed_over_once_it_is_lost() {
-    for seed in cluster::seeds(129..132) {
-        let mut cluster = Cluster::new(3, seed);
-        cluster.shards = 3;
-        cluster.start_all().await;
-        cluster.served(0).await;
-        let leading_none = async || {
-            let leaders = cluster.leaders(0).await;
-            let leads = |name: &String| leaders[1..].iter().any(|(leader, _)| leader == name);
-            Vec::from_iter((0..3).filter(|node| !leads(&cluster.places[*node].name)))
-        };
-        let successor = loop {
-            match leading_none().await[..] {
-                [] => panic!("the last move was missed"),
-                [last] => break last,
-                _ => sleep(Duration::from_millis(10)).await,
-            }
-        };
-        // The next move is 5 s after the one that was just seen, and then waits for this disk.
-        sleep(Duration::from_millis(4_900)).await;
-        cluster.places[successor].hang.delay_syncs(2_000);
-        sleep(Duration::from_millis(500)).await;
-        let other = (successor + 1) % 3;
-        let stored = timeout(Duration::from_millis(100), cluster.stores(other)).await;
-        assert!(stored.is_err(), "seed {seed}: no shard is being moved");
-        cluster.net.unplug(&cluster.address(successor));
-        stores_soon(&cluster, other, &format!("seed {seed}")).await;
-        end(cluster).await;
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn nobody_waits_for_the_successor_of_a_leader_whose_process_has_ended() {
-    // One of them is the successor.
-    for step in 1..5 {
-        let mut cluster = Cluster::new(5, 132);
-        cluster.shards = 1;
-        cluster.start_all().await;
-        cluster.served(0).await;
-        let leader = cluster.leader().await;
-        let slow = (leader + step) % 5;
-        cluster.places[slow].hang.delay_syncs(2_000);
-        let moment = Duration::from_millis(50);
-        cluster.replica(leader).hand_over(moment).await;
-        cluster.net.unplug(&cluster.address(slow));
-        cluster.cut_power(leader).await;
-        let other = (0..5).find(|it| ![leader, slow].contains(it));
-        stores_soon(&cluster, other.expect("three"), &format!("step {step}")).await;
-        end(cluster).await;
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn news_of_a_hand_over_that_is_past_delay_no_election() {
-    // One of them is not the successor.
-    for step in [1, 2] {
-        let cluster = Cluster::three(133).await;
-        let old = cluster.leader().await;
-        let late = (old + step) % 3;
-        let (from, to) = (cluster.address(old), cluster.address(late));
-        let delay = Duration::from_millis(200);
-        cluster.net.queue_questions(&from, &to, delay);
-        cluster.replica(old).hand_over(Duration::from_secs(3)).await;
-        sleep(delay * 2).await;
-        cluster.net.heal();
-        let (new, term) = (cluster.leader().await, cluster.term().await);
-        cluster.net.silence(&cluster.address(new));
-        let third = 3 - old - new;
-        stores_soon(&cluster, third, &format!("step {step}")).await;
-        // The one that goes down stands only where the third has not in time.
-        let (leader, now) = cluster.leaders(third).await.swap_remove(1);
-        assert_eq!((&leader, now), (&cluster.places[third].name, term + 1));
-        end(cluster).await;
     }
 }
