@@ -17,13 +17,14 @@ use futures_util::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
-use halley_env::{Env, Task};
+use halley_env::{Clock, Env, Task};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
     PeerError,
     asker::Asker,
     identity::NodeId,
+    limits,
     packer::Outcome,
     packet::{Packet, Size},
     peers::Lane,
@@ -144,6 +145,7 @@ impl Submitter {
         });
         let reading = read(
             Arc::clone(self.asker.peers()),
+            Arc::clone(&self.env.clock),
             address,
             first.chain(rest).boxed(),
             Arc::clone(&waiting),
@@ -170,11 +172,17 @@ impl Submitter {
 /// Opens the stream and hands its answers to those who wait, until it ends.
 async fn read(
     peers: Arc<dyn crate::Peers>,
+    clock: Arc<dyn Clock>,
     address: String,
     up: BoxStream<'static, Bytes>,
     waiting: Arc<Mutex<Awaited>>,
 ) {
-    let never_sent = match peers.open(&address, Lane::Submit, up).await {
+    let opened = tokio::select! {
+        biased;
+        opened = peers.open(&address, Lane::Submit, up) => opened,
+        error = given_up_unused(clock.as_ref(), &waiting) => Err(error),
+    };
+    let never_sent = match opened {
         Ok(mut down) => {
             while let Some(Ok(bytes)) = down.next().await {
                 let Ok(said) = message::decode::<Outcomes>("outcomes", bytes) else {
@@ -198,6 +206,16 @@ async fn read(
             let _gone = sent.answer.send(Outcome::NotSent);
         }
     }
+}
+
+/// Completes once a stream has not opened in time, and has taken nothing. One that has taken something may be on a full line, where a
+/// copy would only wait behind it.
+async fn given_up_unused(clock: &dyn Clock, waiting: &Mutex<Awaited>) -> PeerError {
+    clock.sleep(limits::OPEN_MAX).await;
+    if !awaited(waiting).end_if_unused() {
+        std::future::pending::<()>().await;
+    }
+    PeerError::Unreachable("it did not take a stream".into())
 }
 
 /// The oldest that wait to be sent, as many as fit one entry: so its leader takes each packet as a whole. `None` once nobody sends
@@ -224,8 +242,58 @@ async fn waiting_in(queued: &mut Queued) -> Option<Submissions> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use halley_env::BoxFuture;
+    use tokio::time::{Instant, timeout};
+
     use super::*;
-    use crate::limits::{PACK_BYTES_MAX, SUBMITTED_BYTES_MAX};
+    use crate::{
+        Peers,
+        limits::{OPEN_MAX, PACK_BYTES_MAX, SUBMITTED_BYTES_MAX},
+        meta::Process,
+    };
+
+    /// A leader that takes so many messages of a stream, and never says that it is open.
+    #[derive(Debug)]
+    struct Unopened(usize);
+
+    impl Peers for Unopened {
+        fn ask(&self, _: &str, _: Bytes, _: Duration) -> BoxFuture<'_, Result<Bytes, PeerError>> {
+            Box::pin(std::future::pending())
+        }
+
+        fn open(
+            &self,
+            _: &str,
+            _: Lane,
+            mut up: BoxStream<'static, Bytes>,
+        ) -> BoxFuture<'_, Result<crate::Stream, PeerError>> {
+            Box::pin(async move {
+                up.by_ref().take(self.0).count().await;
+                std::future::pending().await
+            })
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_that_does_not_open_is_given_up_unless_it_has_taken_a_command() {
+        let [me, leader] = [1, 2].map(|id| NodeId::new(id).expect("an id"));
+        // The first message is the stream's head.
+        for (taken, is_given_up) in [(0, true), (1, true), (2, false)] {
+            let asker = Asker::new(Arc::new(Unopened(taken)), me, Process(1));
+            asker.set_address(leader, "leader");
+            let submitter = Submitter::new(asker, Env::system());
+            // The second goes into a new stream, where the first was given up.
+            for _ in 0..2 {
+                let began = Instant::now();
+                let sent = submitter.send(leader, 1, Packet::of(Bytes::from_static(b"x")));
+                let outcome = timeout(10 * OPEN_MAX, sent.expect("room")).await.ok();
+                let expected = is_given_up.then_some((Ok(Outcome::NotSent), OPEN_MAX));
+                assert_eq!(outcome.map(|it| (it, began.elapsed())), expected, "{taken}");
+            }
+        }
+    }
 
     #[tokio::test]
     async fn what_was_given_up_is_not_sent_and_leaves_its_room() {

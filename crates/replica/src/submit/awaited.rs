@@ -26,6 +26,8 @@ pub(super) struct Awaited {
     /// By the id of their first command.
     packets: BTreeMap<u64, Sent>,
     bytes: u64,
+    /// Whether the stream has taken a packet.
+    has_taken: bool,
     pub(super) ended: bool,
 }
 
@@ -69,15 +71,17 @@ impl Awaited {
         Ok((first, outcome))
     }
 
-    /// Whether the packet that begins with `first`, and was not sent yet, is still waited for. One that is not is forgotten.
+    /// Whether the packet that begins with `first`, and was not sent yet, is still waited for: the stream takes it then. One that is not is
+    /// forgotten.
     pub(super) fn keeps(&mut self, first: u64) -> bool {
-        let Entry::Occupied(packet) = self.packets.entry(first) else {
+        let (false, Entry::Occupied(packet)) = (self.ended, self.packets.entry(first)) else {
             return false;
         };
         let is_given_up = packet.get().answer.is_closed();
         if is_given_up {
             self.bytes -= packet.remove().cost;
         }
+        self.has_taken |= !is_given_up;
         !is_given_up
     }
 
@@ -94,6 +98,12 @@ impl Awaited {
         }
         self.bytes -= sent.cost;
         self.packets.remove(&first)
+    }
+
+    /// Lets the stream take nothing from now on, unless it has taken something; whether it has not.
+    pub(super) fn end_if_unused(&mut self) -> bool {
+        self.ended |= !self.has_taken;
+        !self.has_taken
     }
 
     /// Nothing more is answered: those that are left.
