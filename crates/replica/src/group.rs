@@ -28,7 +28,7 @@ use halley_store::{GroupId, Snapshots, Wal};
 use openraft::{
     Config, Raft, SnapshotPolicy, StepDownPolicy,
     errors::ClientWriteError,
-    raft::{AppendEntriesRequest, ClientWriteResult, TransferLeaderRequest},
+    raft::{AppendEntriesRequest, ClientWriteResult},
 };
 use tokio::sync::oneshot;
 
@@ -345,13 +345,7 @@ impl Group {
                     Err(error) => Say::Refused(error.to_string()),
                 }
             }
-            Ask::Transfer(form) => {
-                let request: TransferLeaderRequest<Types> = form.into();
-                match self.within(self.raft.handle_transfer_leader(request)).await {
-                    Ok(taken) => Say::Transferred(taken.is_ok()),
-                    Err(error) => Say::Refused(error.to_string()),
-                }
-            }
+            Ask::Transfer(form) => self.answer_transfer(form.into()).await,
             Ask::HandOver(to) => {
                 let Some(to) = NodeId::new(to) else {
                     return Say::Refused("no node".into());

@@ -146,6 +146,9 @@ pub(crate) const KEEPING_UP_LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
 pub(crate) const BEHIND_LOOKS: usize = 5;
 /// How often the spread of leaders is looked at.
 pub(crate) const SPREAD_EVERY: Duration = Duration::from_secs(5);
+/// The first and the longest pause before a leadership is moved again to a node that has not won the last one.
+pub(crate) const SPREAD_AGAIN_MIN: Duration = Duration::from_secs(20);
+pub(crate) const SPREAD_AGAIN_MAX: Duration = Duration::from_secs(600);
 /// After so many looks, one each [`FIND_EVERY`], a node with too few contacts leaves leading to others. Nodes do not all notice
 /// in the same second that one has ended or is back.
 pub(crate) const FEW_CONTACTS_LOOKS: u64 = 4;

@@ -9,7 +9,7 @@ use crate::{
     identity::NodeId,
     limits,
     question::Say,
-    raft::{Vote, message::VoteRequestForm},
+    raft::{Types, Vote, message::VoteRequestForm},
 };
 
 impl Group {
@@ -57,6 +57,18 @@ impl Group {
             let raft = self.raft.clone();
             let standing = async move { raft.trigger().elect(true).await };
             let _ended = self.within(standing).await;
+        }
+    }
+
+    /// Answers a leader that hands over, to this node or another.
+    pub(super) async fn answer_transfer(&self, request: TransferLeaderRequest<Types>) -> Say {
+        if *request.to_node_id() != self.ground.me.get() {
+            let (vote, sync) = (*request.from_leader(), self.unwritten.last_wait());
+            self.voting.note_other_successor(vote, sync);
+        }
+        match self.within(self.raft.handle_transfer_leader(request)).await {
+            Ok(taken) => Say::Transferred(taken.is_ok()),
+            Err(error) => Say::Refused(error.to_string()),
         }
     }
 

@@ -12,7 +12,9 @@ use futures_util::future::join_all;
 use halley_log::{settings, shares};
 use halley_shard::level;
 
-use super::{Node, begin::META, forgetting::Forgetting, held, members::Waits, space::Asked};
+use super::{
+    Node, begin::META, forgetting::Forgetting, held, members::Waits, space::Asked, spreading::Moves,
+};
 use crate::{
     group::Group,
     identity::NodeId,
@@ -32,6 +34,7 @@ impl Node {
         let mut compared = false;
         let (mut asked, mut logged) = (Asked::default(), 0);
         let (mut waits, mut forgetting) = (Waits::default(), Forgetting::default());
+        let mut moves = Moves::default();
         loop {
             self.look_at_disk().await;
             self.keep_logs(&mut asked).await;
@@ -66,7 +69,7 @@ impl Node {
             self.catch_up_with_age();
             if now >= spread + limits::SPREAD_EVERY {
                 spread = now;
-                self.spread_leaders().await;
+                self.spread_leaders(&mut moves).await;
             }
             self.choose_pace(&mut logged);
             self.next_look().await;

@@ -3,16 +3,59 @@
 //! Invariant: a shard moves only from a node that leads two shards more than another, since its publishers wait meanwhile.
 //! Where one leadership is too many and the shards are even, meta moves.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::join_all;
+use halley_store::GroupId;
 
 use super::Node;
 use crate::{group::Group, identity::NodeId, limits, meta::Meta, question::Ask};
 
+/// What came of this node's moves. A node whose disk alone is slow loses each election to a quicker one, while publishers wait.
+#[derive(Debug, Default)]
+pub(super) struct Moves {
+    last: Option<Move>,
+    /// Of the nodes that have not won the last leadership that was moved to them.
+    pauses: BTreeMap<NodeId, Pause>,
+}
+
+#[derive(Debug)]
+struct Move {
+    group: GroupId,
+    /// The group's term before it.
+    term: u64,
+    to: NodeId,
+}
+
+/// A time in which nothing is moved to a node.
+#[derive(Debug)]
+struct Pause {
+    length: Duration,
+    ends: Duration,
+}
+
+impl Moves {
+    /// There was an election after a move to `node`, which it `has_won` or not.
+    fn note(&mut self, node: NodeId, has_won: bool, now: Duration) {
+        let before = self.pauses.remove(&node);
+        if !has_won {
+            let length = before.map_or(limits::SPREAD_AGAIN_MIN, |it| it.length * 2);
+            let length = length.min(limits::SPREAD_AGAIN_MAX);
+            let ends = now + length;
+            self.pauses.insert(node, Pause { length, ends });
+        }
+    }
+
+    fn is_paused(&self, node: NodeId, now: Duration) -> bool {
+        self.pauses.get(&node).is_some_and(|pause| now < pause.ends)
+    }
+}
+
 impl Node {
     /// As leader of meta: moves one leadership from a node that has two more than another, if any.
-    pub(super) async fn spread_leaders(&self) {
+    pub(super) async fn spread_leaders(&self, moves: &mut Moves) {
+        let now = self.env.clock.monotonic();
+        self.judge_last_move(moves, now);
         let Some(meta) = self.meta().filter(|meta| meta.group.leads()) else {
             return;
         };
@@ -22,6 +65,7 @@ impl Node {
         let me = self.me();
         let count = |node| self.shards_led_by(node).count();
         let mut voters: Vec<_> = meta.machine.with(Meta::voters).into_iter().collect();
+        moves.pauses.retain(|node, _| voters.contains(node));
         voters.sort_by_cached_key(|node| (count(*node), *node == me));
         let Some(&most) = voters.last() else { return };
         for &node in &voters {
@@ -36,11 +80,27 @@ impl Node {
             let asked = needed.map(async |&voter| {
                 let mut led = self.shards_led_by(me).chain([meta.group.as_ref()]);
                 let keeps_up = voter == me || led.all(|group| is_current(group, voter));
-                keeps_up && self.may_lead(voter).await
+                keeps_up && !moves.is_paused(voter, now) && self.may_lead(voter).await
             });
             if !join_all(asked).await.contains(&false) {
+                moves.last = Some(Move {
+                    group: group.id(),
+                    term: group.told().term,
+                    to: node,
+                });
                 return self.move_leadership(group, from, node).await;
             }
+        }
+    }
+
+    fn judge_last_move(&self, moves: &mut Moves, now: Duration) {
+        let Some(last) = moves.last.take() else {
+            return;
+        };
+        let group = self.groups().into_iter().find(|it| it.id() == last.group);
+        // A move that the leader has refused has stopped nobody.
+        if let Some(group) = group.filter(|group| group.told().term > last.term) {
+            moves.note(last.to, group.likely_leader() == Some(last.to), now);
         }
     }
 
@@ -64,4 +124,26 @@ impl Node {
 fn is_current(group: &Group, node: NodeId) -> bool {
     group.silence(node).unwrap_or(Duration::MAX) < limits::TICK_EVERY
         && group.lacks(node).unwrap_or(u64::MAX) <= limits::KEEP_ENTRIES
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pause_doubles_with_each_lost_election_up_to_its_limit_and_begins_anew_after_a_won_one() {
+        let [node, other] = [1, 2].map(|id| NodeId::new(id).expect("an id"));
+        let (mut moves, mut now) = (Moves::default(), Duration::ZERO);
+        for _ in 0..2 {
+            for seconds in [20, 40, 80, 160, 320, 600, 600] {
+                moves.note(node, false, now);
+                assert!(!moves.is_paused(other, now));
+                now += Duration::from_secs(seconds);
+                assert!(moves.is_paused(node, now - Duration::from_millis(1)));
+                assert!(!moves.is_paused(node, now));
+            }
+            moves.note(node, true, now);
+            assert!(!moves.is_paused(node, now));
+        }
+    }
 }

@@ -488,7 +488,7 @@ impl RaftNetworkV2<Types> for Link {
         request: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Rpc<TransferLeaderResponse<Types>> {
-        self.voting.note_handing_over();
+        self.voting.note_handing_over(*request.from_leader());
         match self.ask(Ask::Transfer((&request).into()), &option).await? {
             Say::Transferred(true) => Ok(Ok(())),
             Say::Transferred(false) => Ok(Err(TransferLeaderError::LogNotFlushed {

@@ -9,10 +9,13 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
+use openraft::Instant as _;
 use tokio::sync::Notify;
 
+use super::runtime::Instant;
 use crate::limits::UNWRITTEN_BYTES_MAX;
 
 /// Of one group.
@@ -22,17 +25,23 @@ pub(crate) struct Unwritten {
     /// Since it was asked last.
     was_full: AtomicBool,
     fell: Notify,
+    last_wait_ms: AtomicU64,
 }
 
 impl Unwritten {
     /// Counts `bytes` for as long as what is returned lives.
     pub(super) fn count(self: &Arc<Self>, bytes: u64) -> Counted {
         self.bytes.fetch_add(bytes, Ordering::AcqRel);
-        Counted(Arc::clone(self), bytes)
+        Counted(Arc::clone(self), bytes, Instant::now())
     }
 
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Acquire)
+    }
+
+    /// How long those have waited that were written last.
+    pub(crate) fn last_wait(&self) -> Duration {
+        Duration::from_millis(self.last_wait_ms.load(Ordering::Relaxed))
     }
 
     pub(crate) fn is_full(&self) -> bool {
@@ -57,12 +66,14 @@ impl Unwritten {
     }
 }
 
-/// Bytes that are not durable yet.
-pub(super) struct Counted(Arc<Unwritten>, u64);
+/// Bytes that are not durable yet, and since when.
+pub(super) struct Counted(Arc<Unwritten>, u64, Instant);
 
 impl Drop for Counted {
     fn drop(&mut self) {
-        let Self(all, own) = self;
+        let Self(all, own, since) = self;
+        let waited = u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX);
+        all.last_wait_ms.store(waited, Ordering::Relaxed);
         if all.bytes.fetch_sub(*own, Ordering::AcqRel) >= UNWRITTEN_BYTES_MAX {
             all.was_full.store(true, Ordering::Release);
             all.fell.notify_waiters();

@@ -7,6 +7,7 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, Weak},
+    time::Duration,
 };
 
 use openraft::Instant as _;
@@ -32,8 +33,10 @@ struct State {
     synced_by: Option<Instant>,
     /// Until when whoever has this node's vote may take to be heard.
     heard_by: Option<Instant>,
-    /// The same of the successor to whom this node hands over, until a leader is heard.
+    /// The same of the successor to whom the leader hands over, until a leader is heard.
     succeeded_by: Option<Instant>,
+    /// The vote of the last leader that has handed over.
+    handed_over: Option<Vote>,
 }
 
 impl Voting {
@@ -54,12 +57,26 @@ impl Voting {
         synced
     }
 
-    /// This node hands over. Raft would stand again after `election_max` at the latest, and defeat a successor that is
-    /// still syncing, before it asks for votes or before it says that it has won.
-    pub(super) fn note_handing_over(&self) {
+    /// This node, which leads by that `vote`, hands over. Raft would stand again after `election_max` at the latest, and defeat a
+    /// successor that is still syncing, before it asks for votes or before it says that it has won.
+    pub(super) fn note_handing_over(&self, vote: Vote) {
+        self.await_successor(vote, SUCCESSOR_AWAITED_MAX);
+    }
+
+    /// The leader with that `vote` hands over to a third node, whose disk is taken to need as long for a `sync` as this node's.
+    /// So one with a quick disk stands as ever where the successor is lost or slow.
+    pub(crate) fn note_other_successor(&self, vote: Vote, sync: Duration) {
+        let awaited = sync.saturating_mul(SYNCS_UNTIL_HEARD);
+        self.await_successor(vote, awaited.min(SUCCESSOR_AWAITED_MAX));
+    }
+
+    fn await_successor(&self, of: Vote, time: Duration) {
+        let mut state = self.state();
         // Further tries do not prolong it: this node may be the only one that can win.
-        let by = Instant::now() + SUCCESSOR_AWAITED_MAX;
-        self.state().succeeded_by.get_or_insert(by);
+        if Some(of) > state.handed_over {
+            state.handed_over = Some(of);
+            state.succeeded_by = Some(Instant::now() + time);
+        }
     }
 
     /// What the `request` for the vote of `voter` comes to.
@@ -88,8 +105,6 @@ impl Voting {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use tokio::time::{advance, sleep};
 
     use super::*;
@@ -99,15 +114,35 @@ mod tests {
         let (voting, voter) = (Voting::default(), NodeId::new(2).expect("an id"));
         // The second time is in a later term.
         for term in [1, 2] {
-            voting.syncing(Vote::new_committed(term, 1), async {}).await;
+            let vote = Vote::new_committed(term, 1);
+            voting.syncing(vote, async {}).await;
             assert!(!voting.is_under_way(voter));
             for _ in 0..2 {
-                voting.note_handing_over();
+                voting.note_handing_over(vote);
                 assert!(voting.is_under_way(voter));
                 advance(SUCCESSOR_AWAITED_MAX / 2).await;
             }
-            voting.note_handing_over();
+            voting.note_handing_over(vote);
             assert!(!voting.is_under_way(voter));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn another_voter_waits_for_a_successor_by_how_long_its_own_syncs_take() {
+        let (voting, voter) = (Voting::default(), NodeId::new(2).expect("an id"));
+        for (term, sync, awaited) in [(1, 5, 15), (2, 400, 1_200), (3, 60_000, 2_000)] {
+            let note = |term| {
+                let vote = Vote::new_committed(term, 1);
+                voting.note_other_successor(vote, Duration::from_millis(sync));
+            };
+            note(term);
+            advance(Duration::from_millis(awaited - 1)).await;
+            assert!(voting.is_under_way(voter), "{sync}");
+            // Neither a repetition nor late news prolong it.
+            note(term);
+            note(term - 1);
+            advance(Duration::from_millis(1)).await;
+            assert!(!voting.is_under_way(voter), "{sync}");
         }
     }
 

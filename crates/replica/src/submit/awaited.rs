@@ -176,6 +176,17 @@ mod tests {
         outcome.try_recv().expect("all are answered")
     }
 
+    /// Another task may still take from a stream that was given up.
+    #[test]
+    fn a_stream_is_either_ended_as_unused_or_takes_a_packet() {
+        let packet = Packet::of(codec::encode_command(&Command::Tick));
+        let [mut ended, mut taking] = [(); 2].map(|()| Awaited::default());
+        let (first, _outcome) = ended.add(&packet).expect("room");
+        assert!(ended.end_if_unused() && !ended.keeps(first));
+        let (first, _outcome) = taking.add(&packet).expect("room");
+        assert!(taking.keeps(first) && !taking.end_if_unused() && !taking.ended);
+    }
+
     #[test]
     fn a_packet_is_stored_or_refused_only_as_a_whole() {
         let reply = |reply: &Reply| Fate::Reply(codec::encode_reply(reply));

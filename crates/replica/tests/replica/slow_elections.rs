@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::cluster::{self, Cluster};
 
@@ -16,7 +16,9 @@ fn delay_all_syncs(cluster: &Cluster, ms: u64) {
 /// Its replicas would go on working beside those of the next case.
 async fn end(mut cluster: Cluster) {
     for node in 0..cluster.places.len() {
-        cluster.cut_power(node).await;
+        if cluster.places[node].replica.is_some() {
+            cluster.cut_power(node).await;
+        }
     }
 }
 
@@ -28,6 +30,43 @@ async fn publish_steadily(cluster: &Cluster, node: usize, channel: &str) -> Vec<
         published.expect("it is stored")
     });
     join_all(publishes).await
+}
+
+/// Whether each replica is among the `leaders` of the shards, which come behind that of meta.
+fn is_spread(cluster: &Cluster, leaders: &[(String, u64)]) -> bool {
+    let leads = |name: &String| leaders[1..].iter().any(|(leader, _)| leader == name);
+    cluster.places.iter().all(|place| leads(&place.name))
+}
+
+/// Where another than the chosen replica wins, the leaderships are still uneven, and the next move stops publishers again.
+#[tokio::test(start_paused = true)]
+async fn spreading_moves_no_shard_twice() {
+    for seed in cluster::seeds(120..123) {
+        for (sync_ms, is_busy) in [(400, false), (400, true), (700, true)] {
+            let mut cluster = Cluster::new(3, seed);
+            cluster.shards = 3;
+            cluster.start_all().await;
+            cluster.served(0).await;
+            let before = cluster.leaders(0).await;
+            assert!(!is_spread(&cluster, &before), "{before:?}");
+            delay_all_syncs(&cluster, sync_ms);
+            let mut channels = cluster.channel_of_each_shard();
+            // A node learns of its disk by using it.
+            join_all(channels.iter().map(|it| cluster.publish_to(0, it, 10))).await;
+            channels.retain(|_| is_busy);
+            for _ in 0..3 {
+                let publishers = channels.iter().map(|it| publish_steadily(&cluster, 0, it));
+                tokio::join!(join_all(publishers), sleep(Duration::from_secs(10)));
+            }
+            let after = cluster.leaders(0).await;
+            let case = format!("seed {seed}, {sync_ms} ms, {is_busy}: {after:?}");
+            assert!(is_spread(&cluster, &after), "{case}");
+            for ((_, before), (_, after)) in before.iter().zip(&after).skip(1) {
+                assert!(*after <= before + 1, "{case}");
+            }
+            end(cluster).await;
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -75,5 +114,48 @@ async fn publishes_keep_their_order_where_the_leader_is_lost() {
             }
             end(cluster).await;
         }
+    }
+}
+
+/// How long each publish took, of one every 100 ms to each shard at `node` for so many `seconds`.
+async fn waits_of_publishes(cluster: &Cluster, node: usize, seconds: u64) -> Vec<Duration> {
+    let channels = cluster.channel_of_each_shard();
+    let publish = async |number: u64, channel: &String| {
+        sleep(Duration::from_millis(100 * number)).await;
+        let began = Instant::now();
+        let published = cluster.publish_to(node, channel, 10).await;
+        published.expect("it is stored");
+        began.elapsed()
+    };
+    let each = (0..10 * seconds).flat_map(|number| channels.iter().map(move |it| (number, it)));
+    join_all(each.map(|(number, channel)| publish(number, channel))).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_whose_disk_alone_is_slow_is_offered_a_shard_ever_less_often() {
+    for seed in cluster::seeds(129..132) {
+        let mut cluster = Cluster::new(3, seed);
+        cluster.shards = 3;
+        cluster.start_all().await;
+        cluster.served(0).await;
+        let before = cluster.leaders(0).await;
+        let leads_none = |node: &usize| before.iter().all(|it| it.0 != cluster.places[*node].name);
+        let slow = (0..3).find(leads_none).expect("they are not spread yet");
+        cluster.places[slow].hang.delay_syncs(1_500);
+        let quick = (slow + 1) % 3;
+        let waits = waits_of_publishes(&cluster, quick, 90).await;
+        let after = cluster.leaders(quick).await;
+        let case = format!("seed {seed}: {before:?}, then {after:?}");
+        let terms = |leaders: &[(String, u64)]| leaders[1..].iter().map(|it| it.1).sum::<u64>();
+        // Each of the two others has its own pauses. Without them there is an election every 5 s.
+        assert!(terms(&after) <= terms(&before) + 8, "{case}");
+        // The quick voter does not wait for the slow successor.
+        let longest = waits.into_iter().max().expect("some");
+        assert!(longest < Duration::from_secs(1), "{case}: {longest:?}");
+        cluster.places[slow].hang.delay_syncs(0);
+        sleep(Duration::from_secs(100)).await;
+        let after = cluster.leaders(quick).await;
+        assert!(is_spread(&cluster, &after), "seed {seed}: {after:?}");
+        end(cluster).await;
     }
 }
