@@ -38,6 +38,7 @@ impl Moves {
     /// There was an election after a move to `node`, which it `has_won` or not.
     fn note(&mut self, node: NodeId, has_won: bool, now: Duration) {
         let before = self.pauses.remove(&node);
+        let before = before.filter(|it| now < it.ends + limits::SPREAD_AGAIN_MAX);
         if !has_won {
             let length = before.map_or(limits::SPREAD_AGAIN_MIN, |it| it.length * 2);
             let length = length.min(limits::SPREAD_AGAIN_MAX);
@@ -131,10 +132,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_pause_doubles_with_each_lost_election_up_to_its_limit_and_begins_anew_after_a_won_one() {
+    fn the_pause_doubles_with_each_lost_election_and_begins_anew_after_a_won_one_or_a_quiet_time() {
         let [node, other] = [1, 2].map(|id| NodeId::new(id).expect("an id"));
         let (mut moves, mut now) = (Moves::default(), Duration::ZERO);
-        for _ in 0..2 {
+        for has_won in [true, false, true] {
             for seconds in [20, 40, 80, 160, 320, 600, 600] {
                 moves.note(node, false, now);
                 assert!(!moves.is_paused(other, now));
@@ -142,8 +143,10 @@ mod tests {
                 assert!(moves.is_paused(node, now - Duration::from_millis(1)));
                 assert!(!moves.is_paused(node, now));
             }
-            moves.note(node, true, now);
-            assert!(!moves.is_paused(node, now));
+            match has_won {
+                true => moves.note(node, true, now),
+                false => now += limits::SPREAD_AGAIN_MAX,
+            }
         }
     }
 }
