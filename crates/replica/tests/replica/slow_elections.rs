@@ -1,9 +1,9 @@
-//! Changes of leader that take seconds, because each vote waits for a slow disk.
+//! Changes of leader that take seconds, because each vote waits for a slow disk; and that quick disks do not wait so long.
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::cluster::{self, Cluster};
 
@@ -156,6 +156,57 @@ async fn a_replica_whose_disk_alone_is_slow_is_offered_a_shard_ever_less_often()
         sleep(Duration::from_secs(100)).await;
         let after = cluster.leaders(quick).await;
         assert!(is_spread(&cluster, &after), "seed {seed}: {after:?}");
+        end(cluster).await;
+    }
+}
+
+/// Asserts that `node` has a publish stored in each shard sooner than a successor is waited for.
+async fn stores_soon(cluster: &Cluster, node: usize, case: &str) {
+    let stored = timeout(Duration::from_millis(1_200), cluster.stores(node)).await;
+    assert_eq!(stored, Ok(true), "{case}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn nobody_waits_for_the_successor_of_a_leader_whose_process_has_ended() {
+    // One of them is the successor.
+    for step in 1..5 {
+        let mut cluster = Cluster::new(5, 132);
+        cluster.shards = 1;
+        cluster.start_all().await;
+        cluster.served(0).await;
+        let leader = cluster.leader().await;
+        let slow = (leader + step) % 5;
+        cluster.places[slow].hang.delay_syncs(2_000);
+        let moment = Duration::from_millis(50);
+        cluster.replica(leader).hand_over(moment).await;
+        cluster.net.unplug(&cluster.address(slow));
+        cluster.cut_power(leader).await;
+        let other = (0..5).find(|it| ![leader, slow].contains(it));
+        stores_soon(&cluster, other.expect("three"), &format!("step {step}")).await;
+        end(cluster).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn news_of_a_hand_over_that_is_past_delay_no_election() {
+    // One of them is not the successor.
+    for step in [1, 2] {
+        let cluster = Cluster::three(133).await;
+        let old = cluster.leader().await;
+        let late = (old + step) % 3;
+        let (from, to) = (cluster.address(old), cluster.address(late));
+        let delay = Duration::from_millis(200);
+        cluster.net.queue_questions(&from, &to, delay);
+        cluster.replica(old).hand_over(Duration::from_secs(3)).await;
+        sleep(delay * 2).await;
+        cluster.net.heal();
+        let (new, term) = (cluster.leader().await, cluster.term().await);
+        cluster.net.silence(&cluster.address(new));
+        let third = 3 - old - new;
+        stores_soon(&cluster, third, &format!("step {step}")).await;
+        // The one that goes down stands only where the third has not in time.
+        let (leader, now) = cluster.leaders(third).await.swap_remove(1);
+        assert_eq!((&leader, now), (&cluster.places[third].name, term + 1));
         end(cluster).await;
     }
 }
