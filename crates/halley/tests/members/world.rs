@@ -20,9 +20,11 @@ use crate::{
 pub(crate) const DISK_BYTES: u64 = 400 << 20;
 
 /// What nodes are told unless a test says otherwise.
-const ALWAYS: [&str; 4] = [
+const ALWAYS: [&str; 5] = [
     "--drain-max-seconds=1",
     "--retention-events-max=100000",
+    // The checker is told that the count alone trims. The default would trim after three minutes of the clients' load.
+    "--retention-bytes-max=16777216",
     "--log-level=info,openraft=warn",
     "--demos=false",
 ];
