@@ -19,6 +19,8 @@ use super::{
 
 /// Says to the inner process that it is, and which run file is the run's.
 pub(crate) const INSIDE: &str = "HLY_CHAOS_INSIDE";
+/// The code of a program of tests in which one has panicked.
+const PANICKED: i32 = 101;
 const UNSHARE: [&str; 6] = [
     "--mount",
     "--net",
@@ -94,6 +96,10 @@ pub fn test_inside(name: &str, body: impl FnOnce(&Path)) {
         command.args([name, "--exact", "--nocapture", "--include-ignored"]);
     };
     if let Some(code) = inside_with(again).expect("this machine runs its own programs") {
+        if code == PANICKED {
+            // Without a second message, which would take the place of the reason at the end of a log.
+            std::panic::resume_unwind(Box::new(()));
+        }
         assert_eq!(code, 0, "{name} failed inside");
         return;
     }
