@@ -257,6 +257,11 @@ impl Group {
         self.leadership.heard().likely_leader()
     }
 
+    /// Whether this node has heard `node` lead in a term after this one; nothing while it has heard nobody.
+    pub(crate) fn has_led_after(&self, node: NodeId, term: u64) -> Option<bool> {
+        self.leadership.heard().has_led_after(node, term)
+    }
+
     /// Who votes, as this node last heard: whom to ask, never who decides. In no order.
     pub(crate) fn known_voters(&self) -> Arc<[NodeId]> {
         Arc::clone(&self.leadership.heard().voters)

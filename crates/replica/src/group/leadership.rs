@@ -4,6 +4,7 @@
 //! Invariant: of the two, the higher vote counts. This says whom to ask, never who decides.
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
@@ -30,6 +31,8 @@ pub(super) struct Heard {
     vote: Option<Vote>,
     /// That of an append, while it is higher.
     higher: Option<Vote>,
+    /// The last term in which each voter was heard to lead.
+    terms_led: BTreeMap<NodeId, u64>,
     /// When the last append came, of whichever leader.
     pub(super) appended_at: Duration,
     /// Since when this node leads.
@@ -47,6 +50,21 @@ impl Heard {
     pub(super) fn likely_leader(&self) -> Option<NodeId> {
         self.higher
             .map_or(self.leader, |vote| NodeId::new(vote.leader_id.node_id))
+    }
+
+    /// Whether `node` has led in a term after this one, however briefly; nothing while nobody has.
+    pub(super) fn has_led_after(&self, node: NodeId, term: u64) -> Option<bool> {
+        let is_later = |led: &u64| *led > term;
+        let has_winner = self.terms_led.values().any(is_later);
+        has_winner.then(|| self.terms_led.get(&node).is_some_and(is_later))
+    }
+
+    fn note_winner(&mut self, vote: Vote) {
+        if let Some(winner) = NodeId::new(vote.leader_id.node_id).filter(|_| vote.committed) {
+            self.terms_led.retain(|node, _| self.voters.contains(node));
+            let led = self.terms_led.entry(winner).or_default();
+            *led = vote.leader_id.term.max(*led);
+        }
     }
 }
 
@@ -67,6 +85,7 @@ impl Leadership {
     pub(super) fn note_vote(&self, vote: Vote, leader: Option<NodeId>, now: Duration) {
         let mut heard = self.heard();
         heard.higher = heard.higher.filter(|higher| *higher > vote);
+        heard.note_winner(vote);
         let before = heard.vote.replace(vote).map(|vote| vote.leader_id);
         if heard.leader != leader || before != Some(vote.leader_id) {
             heard.leader = leader;
@@ -84,6 +103,7 @@ impl Leadership {
         heard.appended_at = now;
         if Some(vote) > heard.higher.or(heard.vote) {
             heard.higher = Some(vote);
+            heard.note_winner(vote);
             drop(heard);
             self.changed.notify_waiters();
         }
@@ -146,6 +166,20 @@ mod tests {
         leadership.note_vote(Vote::new(7, 2), None, NOW);
         leadership.note_append(Vote::new_committed(6, 3), NOW);
         assert_eq!(likely(), None, "another election has begun");
+    }
+
+    #[test]
+    fn a_winner_is_remembered_behind_the_next_and_a_candidate_is_none() {
+        let leadership = led_by(2);
+        let voters = [1, 2, 3].map(|id| NodeId::new(id).expect("a node"));
+        leadership.heard().voters = voters.into();
+        let have_led = || voters.map(|node| leadership.heard().has_led_after(node, 5));
+        leadership.note_vote(Vote::new(6, 1), None, NOW);
+        assert_eq!(have_led(), [None; 3], "the election is not over");
+        leadership.note_append(Vote::new_committed(7, 3), NOW);
+        assert_eq!(have_led(), [false, false, true].map(Some));
+        leadership.note_vote(Vote::new_committed(8, 1), NodeId::new(1), NOW);
+        assert_eq!(have_led(), [true, false, true].map(Some));
     }
 
     #[test]

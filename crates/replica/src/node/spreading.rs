@@ -35,16 +35,18 @@ struct Pause {
 }
 
 impl Moves {
-    /// There was an election after a move to `node`, which it `has_won` or not.
-    fn note(&mut self, node: NodeId, has_won: bool, now: Duration) {
+    /// There was an election after a move to `node`, which it `has_won` or not. The pause that begins.
+    fn note(&mut self, node: NodeId, has_won: bool, now: Duration) -> Option<Duration> {
         let before = self.pauses.remove(&node);
         let before = before.filter(|it| now < it.ends + limits::SPREAD_AGAIN_MAX);
-        if !has_won {
-            let length = before.map_or(limits::SPREAD_AGAIN_MIN, |it| it.length * 2);
-            let length = length.min(limits::SPREAD_AGAIN_MAX);
-            let ends = now + length;
-            self.pauses.insert(node, Pause { length, ends });
+        if has_won {
+            return None;
         }
+        let length = before.map_or(limits::SPREAD_AGAIN_MIN, |it| it.length * 2);
+        let length = length.min(limits::SPREAD_AGAIN_MAX);
+        let ends = now + length;
+        self.pauses.insert(node, Pause { length, ends });
+        Some(length)
     }
 
     fn is_paused(&self, node: NodeId, now: Duration) -> bool {
@@ -100,8 +102,21 @@ impl Node {
         };
         let group = self.groups().into_iter().find(|it| it.id() == last.group);
         // A move that the leader has refused has stopped nobody.
-        if let Some(group) = group.filter(|group| group.told().term > last.term) {
-            moves.note(last.to, group.likely_leader() == Some(last.to), now);
+        let Some(group) = group.filter(|group| group.told().term > last.term) else {
+            return;
+        };
+        // Who leads now does not tell: the winner may have given it up since, for a full disk or a restart.
+        let Some(has_won) = group.has_led_after(last.to, last.term) else {
+            moves.last = Some(last);
+            return;
+        };
+        if let Some(pause) = moves.note(last.to, has_won, now) {
+            tracing::warn!(
+                replica = self.name_of(last.to),
+                group = group.name(),
+                seconds = pause.as_secs(),
+                "a replica has not won the leadership that it was offered, and is offered none for a while: it may be down, or its disk slow"
+            );
         }
     }
 
@@ -137,14 +152,15 @@ mod tests {
         let (mut moves, mut now) = (Moves::default(), Duration::ZERO);
         for has_won in [true, false, true] {
             for seconds in [20, 40, 80, 160, 320, 600, 600] {
-                moves.note(node, false, now);
+                let pause = Duration::from_secs(seconds);
+                assert_eq!(moves.note(node, false, now), Some(pause));
                 assert!(!moves.is_paused(other, now));
-                now += Duration::from_secs(seconds);
+                now += pause;
                 assert!(moves.is_paused(node, now - Duration::from_millis(1)));
                 assert!(!moves.is_paused(node, now));
             }
             match has_won {
-                true => moves.note(node, true, now),
+                true => assert_eq!(moves.note(node, true, now), None),
                 false => now += limits::SPREAD_AGAIN_MAX,
             }
         }

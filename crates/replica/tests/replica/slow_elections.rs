@@ -160,10 +160,75 @@ async fn a_replica_whose_disk_alone_is_slow_is_offered_a_shard_ever_less_often()
     }
 }
 
+/// As where its disk fills up, or it is restarted, just after it has won.
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_soon_gives_up_what_it_has_won_is_not_passed_over() {
+    for seed in cluster::seeds(134..137) {
+        let mut cluster = Cluster::spread(3, seed).await;
+        let name = cluster.places[2].name.clone();
+        for round in 0..4 {
+            cluster.replica(2).hand_over(Duration::from_secs(3)).await;
+            cluster.stop(2).await;
+            cluster.start(2).await;
+            let leading = async {
+                while cluster.leaders(0).await.iter().all(|it| it.0 != name) {
+                    sleep(Duration::from_millis(50)).await;
+                }
+            };
+            // Two moves and a look that came too early; less than a pause.
+            let led = timeout(Duration::from_secs(17), leading).await;
+            assert!(led.is_ok(), "seed {seed}, round {round}");
+        }
+        end(cluster).await;
+    }
+}
+
 /// Asserts that `node` has a publish stored in each shard sooner than a successor is waited for.
 async fn stores_soon(cluster: &Cluster, node: usize, case: &str) {
     let stored = timeout(Duration::from_millis(1_200), cluster.stores(node)).await;
     assert_eq!(stored, Ok(true), "{case}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_successor_that_is_lost_during_a_move_is_not_waited_for_and_leads_once_it_is_back() {
+    for seed in cluster::seeds(137..140) {
+        let mut cluster = Cluster::new(3, seed);
+        cluster.shards = 3;
+        cluster.start_all().await;
+        cluster.served(0).await;
+        let leading_none = async || {
+            let leaders = cluster.leaders(0).await;
+            let leads = |name: &String| leaders[1..].iter().any(|(leader, _)| leader == name);
+            Vec::from_iter((0..3).filter(|node| !leads(&cluster.places[*node].name)))
+        };
+        let successor = loop {
+            match leading_none().await[..] {
+                [] => panic!("the last move was missed"),
+                [last] => break last,
+                _ => sleep(Duration::from_millis(10)).await,
+            }
+        };
+        // The next move waits for this disk, and publishes wait for the move.
+        cluster.places[successor].hang.delay_syncs(1_500);
+        let other = (successor + 1) % 3;
+        let moving = async {
+            let moment = Duration::from_millis(100);
+            while timeout(moment, cluster.stores(other)).await.is_ok() {
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        let moved = timeout(Duration::from_secs(6), moving).await;
+        assert!(moved.is_ok(), "seed {seed}: no shard is being moved");
+        cluster.net.unplug(&cluster.address(successor));
+        stores_soon(&cluster, other, &format!("seed {seed}")).await;
+        cluster.places[successor].hang.delay_syncs(0);
+        cluster.cut_power(successor).await;
+        cluster.start(successor).await;
+        sleep(Duration::from_secs(35)).await;
+        let after = cluster.leaders(other).await;
+        assert!(is_spread(&cluster, &after), "seed {seed}: {after:?}");
+        end(cluster).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
