@@ -355,11 +355,22 @@ impl Group {
                 let Some(to) = NodeId::new(to) else {
                     return Say::Refused("no node".into());
                 };
-                let handed = self.transfer(to).await;
+                let handed = self.offer(to).await;
                 handed.map_or_else(Say::Refused, |()| Say::Done(()))
             }
             _ => Say::Refused("no question for a group".into()),
         }
+    }
+
+    /// Begins a hand-over to `to`.
+    ///
+    /// # Errors
+    /// As [`Group::transfer`]; or this node does not lead, or hands over already, perhaps to another.
+    pub(crate) async fn offer(&self, to: NodeId) -> Result<(), String> {
+        if !self.leads() || self.hands_over() {
+            return Err("this node does not lead, or hands over already".into());
+        }
+        self.transfer(to).await
     }
 
     /// Asks Raft to hand the leadership to `to`, or again to the successor that it waits for; nothing happens where

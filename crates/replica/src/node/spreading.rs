@@ -9,11 +9,18 @@ use futures_util::future::join_all;
 use halley_store::GroupId;
 
 use super::Node;
-use crate::{group::Group, identity::NodeId, limits, meta::Meta, question::Ask};
+use crate::{
+    group::Group,
+    identity::NodeId,
+    limits,
+    meta::Meta,
+    question::{Ask, Say},
+};
 
 /// What came of this node's moves. A node whose disk alone is slow loses each election to a quicker one, while publishers wait.
 #[derive(Debug, Default)]
 pub(super) struct Moves {
+    /// Until its election is over. Meanwhile its group counts for nobody, and another move could be one too many.
     last: Option<Move>,
     /// Of the nodes that have not won the last leadership that was moved to them.
     pauses: BTreeMap<NodeId, Pause>,
@@ -25,6 +32,7 @@ struct Move {
     /// The group's term before it.
     term: u64,
     to: NodeId,
+    made: Duration,
 }
 
 /// A time in which nothing is moved to a node.
@@ -62,7 +70,7 @@ impl Node {
         let Some(meta) = self.meta().filter(|meta| meta.group.leads()) else {
             return;
         };
-        if meta.machine.with(|state| state.change().is_some()) {
+        if moves.last.is_some() || meta.machine.with(|state| state.change().is_some()) {
             return;
         }
         let me = self.me();
@@ -86,23 +94,26 @@ impl Node {
                 keeps_up && !moves.is_paused(voter, now) && self.may_lead(voter).await
             });
             if !join_all(asked).await.contains(&false) {
-                moves.last = Some(Move {
+                let next = Move {
                     group: group.id(),
                     term: group.told().term,
                     to: node,
-                });
-                return self.move_leadership(group, from, node).await;
+                    made: now,
+                };
+                let has_begun = self.move_leadership(group, from, node).await;
+                moves.last = has_begun.then_some(next);
+                return;
             }
         }
     }
 
+    /// Notes what came of the last move, unless its election goes on. One whose winner is not heard in time counts for nothing.
     fn judge_last_move(&self, moves: &mut Moves, now: Duration) {
-        let Some(last) = moves.last.take() else {
+        let last = moves.last.take();
+        let Some(last) = last.filter(|it| now < it.made + limits::MOVE_AWAITED_MAX) else {
             return;
         };
-        let group = self.groups().into_iter().find(|it| it.id() == last.group);
-        // A move that the leader has refused has stopped nobody.
-        let Some(group) = group.filter(|group| group.told().term > last.term) else {
+        let Some(group) = self.groups().into_iter().find(|it| it.id() == last.group) else {
             return;
         };
         // Who leads now does not tell: the winner may have given it up since, for a full disk or a restart.
@@ -115,7 +126,7 @@ impl Node {
                 replica = self.name_of(last.to),
                 group = group.name(),
                 seconds = pause.as_secs(),
-                "a replica has not won the leadership that it was offered, and is offered none for a while: it may be down, or its disk slow"
+                "a replica has not won the leadership that it was offered, and this node offers it none for a while: it may be down, or its disk slow"
             );
         }
     }
@@ -125,13 +136,14 @@ impl Node {
         groups.filter(move |group| group.leader() == Some(node))
     }
 
-    async fn move_leadership(&self, group: &Group, from: NodeId, to: NodeId) {
+    /// Whether `from` says that it has begun.
+    async fn move_leadership(&self, group: &Group, from: NodeId, to: NodeId) -> bool {
         if from == self.me() {
-            let _again = group.transfer(to).await;
+            group.offer(to).await.is_ok()
         } else {
             let ask = Ask::HandOver(to.get());
             let asked = self.asker.ask(from, group.id().0, ask, limits::ASK_MAX);
-            let _again = asked.await;
+            matches!(asked.await, Ok(Say::Done(())))
         }
     }
 }

@@ -29,6 +29,7 @@ mod slow_replicas;
 mod small_disks;
 mod snapshots;
 mod spare;
+mod spreading;
 mod stale_tables;
 mod telling;
 mod undecided;

@@ -1,64 +1,10 @@
 //! What replicas tell people while something is amiss, and once it is not.
 
-use std::{
-    fmt,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{sync::atomic::Ordering, time::Duration};
 
 use halley_env::Disk as _;
-use tracing::{
-    Event, Metadata, Subscriber,
-    field::{Field, Visit},
-    span,
-};
 
-use crate::cluster::Cluster;
-
-/// Counts the lines of the log that have `text`.
-struct Counting {
-    text: &'static str,
-    lines: Arc<AtomicU64>,
-}
-
-impl Subscriber for Counting {
-    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.target().starts_with("halley")
-    }
-
-    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
-        span::Id::from_u64(1)
-    }
-
-    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
-
-    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
-
-    fn event(&self, event: &Event<'_>) {
-        let mut line = Line(String::new());
-        event.record(&mut line);
-        let counts = line.0.contains(self.text);
-        self.lines.fetch_add(counts.into(), Ordering::Relaxed);
-    }
-
-    fn enter(&self, _: &span::Id) {}
-
-    fn exit(&self, _: &span::Id) {}
-}
-
-/// What an event says.
-struct Line(String);
-
-impl Visit for Line {
-    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        if field.name() == "message" {
-            self.0 = format!("{value:?}");
-        }
-    }
-}
+use crate::cluster::{Cluster, logged::Logged};
 
 /// Waits until `done`, for at most ten minutes of the test's own time.
 async fn until(what: &str, done: impl AsyncFn() -> bool) {
@@ -123,19 +69,9 @@ async fn a_clock_that_was_set_right_is_not_told_of_any_more() {
 
 #[tokio::test(start_paused = true)]
 async fn the_log_says_again_for_whom_a_new_cluster_waits() {
-    let lines = Arc::<AtomicU64>::default();
-    let counting = Counting {
-        text: "waiting for n2",
-        lines: Arc::clone(&lines),
-    };
-    // With only one subscriber, tracing turns a line off for all threads if another test's thread logs it first.
-    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::default());
-    let _until_the_end = tracing::subscriber::set_default(counting);
+    let logged = Logged::with("waiting for n2");
     let mut cluster = Cluster::new(2, 92);
     cluster.start(0).await;
-    until("it is said three times", async || {
-        lines.load(Ordering::Relaxed) >= 3
-    })
-    .await;
+    until("it is said three times", async || logged.count() >= 3).await;
     cluster.assert_nobody_ended();
 }

@@ -2,6 +2,7 @@
 
 mod hang;
 mod leaders;
+pub(crate) mod logged;
 pub(crate) mod net;
 pub(crate) mod pause;
 

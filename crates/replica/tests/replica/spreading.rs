@@ -1,0 +1,217 @@
+//! Leaderships are spread with few elections, and only a replica that has lost one is passed over.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::{
+    cluster::{self, Cluster, logged::Logged},
+    slow_elections::{delay_all_syncs, end, publish_steadily, stores_soon},
+};
+
+/// Of the warning that a pause begins.
+const PAUSE: &str = "has not won the leadership";
+/// Less than the shortest pause; enough for two moves and a look that came too early.
+const NO_PAUSE: Duration = Duration::from_secs(17);
+
+/// Three replicas of three shards that have just begun to serve.
+async fn three_shards(seed: u64) -> Cluster {
+    let mut cluster = Cluster::new(3, seed);
+    cluster.shards = 3;
+    cluster.start_all().await;
+    cluster.served(0).await;
+    cluster
+}
+
+/// Whether `witness` sees within [`NO_PAUSE`] that `node` `leads` some group, or none.
+async fn sees_soon(cluster: &Cluster, witness: usize, node: usize, leads: bool) -> bool {
+    let name = &cluster.places[node].name;
+    let seeing = async {
+        while cluster
+            .leaders(witness)
+            .await
+            .iter()
+            .any(|it| it.0 == *name)
+            != leads
+        {
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    timeout(NO_PAUSE, seeing).await.is_ok()
+}
+
+/// Whether each replica is among the `leaders` of the shards, which come behind that of meta.
+fn is_spread(cluster: &Cluster, leaders: &[(String, u64)]) -> bool {
+    let leads = |name: &String| leaders[1..].iter().any(|(leader, _)| leader == name);
+    cluster.places.iter().all(|place| leads(&place.name))
+}
+
+/// Where another than the chosen replica wins, the leaderships are still uneven, and the next move stops publishers again.
+#[tokio::test(start_paused = true)]
+async fn spreading_moves_no_shard_twice() {
+    for seed in cluster::seeds(120..123) {
+        for (sync_ms, is_busy) in [(400, false), (400, true), (700, true)] {
+            let cluster = three_shards(seed).await;
+            let before = cluster.leaders(0).await;
+            assert!(!is_spread(&cluster, &before), "{before:?}");
+            delay_all_syncs(&cluster, sync_ms);
+            let mut channels = cluster.channel_of_each_shard();
+            // A node learns of its disk by using it.
+            join_all(channels.iter().map(|it| cluster.publish_to(0, it, 10))).await;
+            channels.retain(|_| is_busy);
+            for _ in 0..3 {
+                let publishers = channels.iter().map(|it| publish_steadily(&cluster, 0, it));
+                tokio::join!(join_all(publishers), sleep(Duration::from_secs(10)));
+            }
+            let after = cluster.leaders(0).await;
+            let case = format!("seed {seed}, {sync_ms} ms, {is_busy}: {after:?}");
+            assert!(is_spread(&cluster, &after), "{case}");
+            for ((_, before), (_, after)) in before.iter().zip(&after).skip(1) {
+                assert!(*after <= before + 1, "{case}");
+            }
+            end(cluster).await;
+        }
+    }
+}
+
+/// How long each publish took, of one every 100 ms to each shard at `node` for so many `seconds`.
+async fn waits_of_publishes(cluster: &Cluster, node: usize, seconds: u64) -> Vec<Duration> {
+    let channels = cluster.channel_of_each_shard();
+    let publish = async |number: u64, channel: &String| {
+        sleep(Duration::from_millis(100 * number)).await;
+        let began = Instant::now();
+        let published = cluster.publish_to(node, channel, 10).await;
+        published.expect("it is stored");
+        began.elapsed()
+    };
+    let each = (0..10 * seconds).flat_map(|number| channels.iter().map(move |it| (number, it)));
+    join_all(each.map(|(number, channel)| publish(number, channel))).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_whose_disk_alone_is_slow_is_offered_a_shard_ever_less_often() {
+    for seed in cluster::seeds(129..132) {
+        let pauses = Logged::with(PAUSE);
+        let cluster = three_shards(seed).await;
+        let before = cluster.leaders(0).await;
+        let leads_none = |node: &usize| before.iter().all(|it| it.0 != cluster.places[*node].name);
+        let slow = (0..3).find(leads_none).expect("they are not spread yet");
+        cluster.places[slow].hang.delay_syncs(1_500);
+        let quick = (slow + 1) % 3;
+        let waits = waits_of_publishes(&cluster, quick, 90).await;
+        let after = cluster.leaders(quick).await;
+        let case = format!("seed {seed}: {before:?}, then {after:?}");
+        let terms = |leaders: &[(String, u64)]| leaders[1..].iter().map(|it| it.1).sum::<u64>();
+        // Each of the two others has its own pauses. Without them there is an election every 5 s.
+        assert!(terms(&after) <= terms(&before) + 8, "{case}");
+        assert!(pauses.count() >= 2, "{case}");
+        // The quick voter does not wait for the slow successor.
+        let longest = waits.into_iter().max().expect("some");
+        assert!(longest < Duration::from_secs(1), "{case}: {longest:?}");
+        cluster.places[slow].hang.delay_syncs(0);
+        sleep(Duration::from_secs(100)).await;
+        let after = cluster.leaders(quick).await;
+        assert!(is_spread(&cluster, &after), "seed {seed}: {after:?}");
+        end(cluster).await;
+    }
+}
+
+/// As where its disk fills up, or it is restarted, just after it has won.
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_soon_gives_up_what_it_has_won_is_not_passed_over() {
+    for seed in cluster::seeds(134..137) {
+        let mut cluster = Cluster::spread(3, seed).await;
+        for round in 0..4 {
+            cluster.replica(2).hand_over(Duration::from_secs(3)).await;
+            cluster.stop(2).await;
+            let case = format!("seed {seed}, round {round}");
+            assert!(sees_soon(&cluster, 0, 2, false).await, "{case}");
+            cluster.start(2).await;
+            assert!(sees_soon(&cluster, 0, 2, true).await, "{case}");
+        }
+        end(cluster).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_successor_that_is_lost_during_a_move_is_not_waited_for_and_leads_once_it_is_back() {
+    for seed in cluster::seeds(137..140) {
+        let mut cluster = three_shards(seed).await;
+        let leading_none = async || {
+            let leaders = cluster.leaders(0).await;
+            let leads = |name: &String| leaders[1..].iter().any(|(leader, _)| leader == name);
+            Vec::from_iter((0..3).filter(|node| !leads(&cluster.places[*node].name)))
+        };
+        let successor = loop {
+            match leading_none().await[..] {
+                [] => panic!("the last move was missed"),
+                [last] => break last,
+                _ => sleep(Duration::from_millis(10)).await,
+            }
+        };
+        // The next move waits for this disk, and publishes wait for the move.
+        cluster.places[successor].hang.delay_syncs(1_500);
+        let other = (successor + 1) % 3;
+        let moving = async {
+            let moment = Duration::from_millis(100);
+            while timeout(moment, cluster.stores(other)).await.is_ok() {
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        let moved = timeout(Duration::from_secs(6), moving).await;
+        assert!(moved.is_ok(), "seed {seed}: no shard is being moved");
+        cluster.net.unplug(&cluster.address(successor));
+        stores_soon(&cluster, other, &format!("seed {seed}")).await;
+        cluster.places[successor].hang.delay_syncs(0);
+        cluster.cut_power(successor).await;
+        cluster.start(successor).await;
+        sleep(Duration::from_secs(35)).await;
+        let after = cluster.leaders(other).await;
+        assert!(is_spread(&cluster, &after), "seed {seed}: {after:?}");
+        end(cluster).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_is_not_passed_over_for_an_offer_that_a_lost_leader_never_made() {
+    // In some of them it is asked before it is missed.
+    for (seed, lost_after_ms) in (140..).zip((0..5_000).step_by(200)) {
+        let pauses = Logged::with(PAUSE);
+        let cluster = three_shards(seed).await;
+        let leaders = cluster.leaders(0).await;
+        let (meta, most) = (&leaders[0].0, &leaders[3].0);
+        assert_ne!(meta, most, "seed {seed}");
+        sleep(Duration::from_millis(lost_after_ms)).await;
+        cluster.net.silence(&format!("{most}:7400"));
+        sleep(NO_PAUSE).await;
+        assert_eq!(pauses.count(), 0, "seed {seed}");
+        end(cluster).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_shard_is_moved_while_the_election_of_the_last_move_goes_on() {
+    for seed in cluster::seeds(165..168) {
+        let cluster = three_shards(seed).await;
+        // Of each shard, the last term in which it was seen with a leader.
+        let mut led = Vec::from_iter(cluster.leaders(0).await.iter().skip(1).map(|it| it.1));
+        delay_all_syncs(&cluster, 1_900);
+        let channels = cluster.channel_of_each_shard();
+        join_all(channels.iter().map(|it| cluster.publish_to(0, it, 10))).await;
+        let mut most = 0;
+        for _ in 0..800 {
+            let mut electing = 0;
+            for ((leader, term), led) in cluster.leaders(0).await.iter().skip(1).zip(&mut led) {
+                match leader.is_empty() {
+                    true => electing += usize::from(term > led),
+                    false => *led = *term,
+                }
+            }
+            most = most.max(electing);
+            sleep(Duration::from_millis(50)).await;
+        }
+        assert_eq!(most, 1, "seed {seed}");
+        end(cluster).await;
+    }
+}
