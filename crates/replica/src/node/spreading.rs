@@ -116,8 +116,11 @@ impl Node {
         let Some(group) = self.groups().into_iter().find(|it| it.id() == last.group) else {
             return;
         };
+        // A winner is heard before its vote is synced, and counted only then.
+        let is_counted = group.leader().is_some() && group.leader() == group.likely_leader();
         // Who leads now does not tell: the winner may have given it up since, for a full disk or a restart.
-        let Some(has_won) = group.has_led_after(last.to, last.term) else {
+        let has_won = group.has_led_after(last.to, last.term);
+        let Some(has_won) = has_won.filter(|_| is_counted) else {
             moves.last = Some(last);
             return;
         };

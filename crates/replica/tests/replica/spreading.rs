@@ -190,28 +190,43 @@ async fn a_replica_is_not_passed_over_for_an_offer_that_a_lost_leader_never_made
     }
 }
 
+/// A replica that is given one shard too many has to give one up again.
 #[tokio::test(start_paused = true)]
 async fn no_shard_is_moved_while_the_election_of_the_last_move_goes_on() {
     for seed in cluster::seeds(165..168) {
-        let cluster = three_shards(seed).await;
-        // Of each shard, the last term in which it was seen with a leader.
-        let mut led = Vec::from_iter(cluster.leaders(0).await.iter().skip(1).map(|it| it.1));
-        delay_all_syncs(&cluster, 1_900);
-        let channels = cluster.channel_of_each_shard();
-        join_all(channels.iter().map(|it| cluster.publish_to(0, it, 10))).await;
-        let mut most = 0;
-        for _ in 0..800 {
-            let mut electing = 0;
-            for ((leader, term), led) in cluster.leaders(0).await.iter().skip(1).zip(&mut led) {
-                match leader.is_empty() {
-                    true => electing += usize::from(term > led),
-                    false => *led = *term,
+        // The next look comes before the winner is heard, or before its vote is synced.
+        for sync_ms in [1_000, 1_300, 1_600, 1_900] {
+            let case = format!("seed {seed}, {sync_ms} ms");
+            let cluster = three_shards(seed).await;
+            let (name, _) = cluster.leaders(0).await.swap_remove(0);
+            let meta = cluster.places.iter().position(|it| it.name == name);
+            let meta = meta.expect("a leader");
+            let shards = async || cluster.leaders(meta).await.split_off(1);
+            // Of each shard, the last term in which it was seen with a leader.
+            let mut led = Vec::from_iter(shards().await.iter().map(|it| it.1));
+            delay_all_syncs(&cluster, sync_ms);
+            let channels = cluster.channel_of_each_shard();
+            join_all(channels.iter().map(|it| cluster.publish_to(0, it, 10))).await;
+            let began = Instant::now();
+            while !is_spread(&cluster, &cluster.leaders(0).await) {
+                assert!(began.elapsed() < Duration::from_secs(120), "{case}");
+                let (now, mut electing) = (shards().await, 0);
+                for ((leader, term), led) in now.iter().zip(&mut led) {
+                    match leader.is_empty() {
+                        true => electing += usize::from(term > led),
+                        false => *led = *term,
+                    }
                 }
+                assert!(electing <= 1, "{case}: {now:?}");
+                let won = now.iter().filter(|it| it.1 > 1 && !it.0.is_empty());
+                let winners = Vec::from_iter(won.map(|it| &it.0));
+                assert!(
+                    !matches!(winners[..], [one, other] if one == other),
+                    "{case}: {now:?}"
+                );
+                sleep(Duration::from_millis(50)).await;
             }
-            most = most.max(electing);
-            sleep(Duration::from_millis(50)).await;
+            end(cluster).await;
         }
-        assert_eq!(most, 1, "seed {seed}");
-        end(cluster).await;
     }
 }
