@@ -207,7 +207,7 @@ async fn no_shard_is_moved_while_the_election_of_the_last_move_goes_on() {
             delay_all_syncs(&cluster, sync_ms);
             let channels = cluster.channel_of_each_shard();
             join_all(channels.iter().map(|it| cluster.publish_to(0, it, 10))).await;
-            let began = Instant::now();
+            let (began, mut most) = (Instant::now(), 0);
             while !is_spread(&cluster, &cluster.leaders(0).await) {
                 assert!(began.elapsed() < Duration::from_secs(120), "{case}");
                 let (now, mut electing) = (shards().await, 0);
@@ -217,7 +217,7 @@ async fn no_shard_is_moved_while_the_election_of_the_last_move_goes_on() {
                         false => *led = *term,
                     }
                 }
-                assert!(electing <= 1, "{case}: {now:?}");
+                most = most.max(electing);
                 let won = now.iter().filter(|it| it.1 > 1 && !it.0.is_empty());
                 let winners = Vec::from_iter(won.map(|it| &it.0));
                 assert!(
@@ -226,6 +226,7 @@ async fn no_shard_is_moved_while_the_election_of_the_last_move_goes_on() {
                 );
                 sleep(Duration::from_millis(50)).await;
             }
+            assert_eq!(most, 1, "elections at once, {case}");
             end(cluster).await;
         }
     }
