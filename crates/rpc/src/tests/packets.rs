@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{OptionFuture, join_all};
 use halley_env::BoxFuture;
 use halley_log::{
     LogError, ReadAnswer, ReadQuery,
@@ -30,6 +30,8 @@ pub(crate) enum Fate {
     NoRoom,
     /// It is applied all the same.
     AnswerLost,
+    /// It is applied so much later, behind those that come meanwhile.
+    Late(Duration),
 }
 
 /// Notes how many commands it is given at a time.
@@ -47,6 +49,8 @@ pub(crate) struct Counting {
     refuses_questions: AtomicBool,
     /// As over a network, others go on before the answer to a read arrives.
     pub(crate) delays_reads: AtomicBool,
+    /// How long the answer to a packet takes.
+    round_trip: Mutex<Option<Duration>>,
 }
 
 impl Counting {
@@ -59,11 +63,16 @@ impl Counting {
             fates: Mutex::default(),
             refuses_questions: AtomicBool::new(false),
             delays_reads: AtomicBool::new(false),
+            round_trip: Mutex::default(),
         })
     }
 
     pub(crate) fn plan(&self, fates: &[Fate]) {
         *self.fates.lock().expect("no panic") = fates.iter().copied().collect();
+    }
+
+    pub(crate) fn delay_answers(&self, round_trip: Duration) {
+        *self.round_trip.lock().expect("no panic") = Some(round_trip);
     }
 
     pub(crate) fn refuse_questions(&self, refuses: bool) {
@@ -103,8 +112,13 @@ impl ShardLog for Counting {
                 let (what, value, limit) = ("proposals", 1, 1);
                 return vec![Err(LogError::Overloaded { what, value, limit }); commands.len()];
             }
+            if let Some(Fate::Late(time)) = fate {
+                tokio::time::sleep(time).await;
+            }
             let each = |command| self.submit(shard, command, deadline);
             let mut replies = join_all(commands.into_iter().map(each)).await;
+            let round_trip = *self.round_trip.lock().expect("no panic");
+            OptionFuture::from(round_trip.map(tokio::time::sleep)).await;
             if fate == Some(Fate::AnswerLost) {
                 replies.fill(Err(LogError::UnknownOutcome));
             }

@@ -2,7 +2,7 @@
 //!
 //! Each names the stream's previous publish to the same shard. Those that are there go as one packet, which waits for no answer,
 //! so on their way they may overtake, or find no room at their shard's leader. When the turn of such a one comes to be answered, it is handed on
-//! again, and with it all behind it that was refused for its sake; fewer go at a time then. Until then nothing behind it goes: that
+//! again, and with it all behind it that was refused for its sake; [fewer](Pace) may go at a time then. Until then nothing behind it goes: that
 //! would be refused as well, and so on for as long as the client has more.
 //!
 //! Invariant: every publish is answered, in its place; nothing waits for one behind it but in its packet. One whose outcome was unknown once
@@ -98,6 +98,8 @@ struct Entry {
     ends: Option<Duration>,
     /// A copy of it may have been stored, or still be.
     may_be_stored: bool,
+    /// It was refused for now, and has gone or will go again.
+    was_taken_back: bool,
 }
 
 enum State {
@@ -193,6 +195,7 @@ impl Queue {
             state,
             ends: None,
             may_be_stored: false,
+            was_taken_back: false,
         });
     }
 
@@ -357,14 +360,14 @@ impl Queue {
 
     /// Has the oldest one wait again, which was refused for now, and all behind it that were.
     fn take_back(&mut self) {
-        self.pace.slow_down(self.entries.len());
         let ends = self.ends();
-        let mut had_no_room = false;
+        let (mut had_no_room, mut is_repeated) = (false, false);
         for (place, entry) in (self.first..).zip(&mut self.entries) {
             entry.state = match std::mem::replace(&mut entry.state, State::OnItsWay) {
                 State::Back(mut order, Err(error)) if refused_for_now(&error).is_some() => {
                     let has_no_room = matches!(refused_for_now(&error), Some(ForNow::NoRoom));
                     had_no_room |= has_no_room;
+                    is_repeated |= std::mem::replace(&mut entry.was_taken_back, true);
                     // Planted: see docs/internals/planted-bugs.md.
                     let is_next = place == self.first || cfg!(halley_bug = "all_resent_as_next");
                     if is_next && !has_no_room {
@@ -384,6 +387,10 @@ impl Queue {
             };
         }
         self.waiting.make_contiguous().sort_unstable();
+        // Overtaking once, as during a change of leader, is no sign of too many.
+        if had_no_room || is_repeated || self.pace.is_slowed() {
+            self.pace.slow_down(self.entries.len());
+        }
         if had_no_room {
             let env = &self.broker.env;
             self.pause = Some(env.clock.sleep(self.pace.wait(env.rng.as_ref())));

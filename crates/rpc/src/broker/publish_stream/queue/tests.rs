@@ -1,5 +1,7 @@
 //! The time and the room that publishes have while they wait.
 
+mod overtaking;
+
 use std::{net::IpAddr, sync::atomic::Ordering::Relaxed};
 
 use futures_util::FutureExt as _;
@@ -281,7 +283,10 @@ async fn assert_stored(node: &Node, fates: &[Fate], channels: &[u16]) {
 /// Checks so many streams, each at the node that `prepare` makes of some minutes and the stream's channels.
 fn check_streams(count: u32, prepare: &impl AsyncFn(u16, &[u16]) -> (Node, Vec<Admission>)) {
     use Fate::{AnswerLost, Answered, NoRoom};
-    let fates = select(&[Answered, Answered, Answered, NoRoom, NoRoom, AnswerLost]);
+    const LATE: Fate = Fate::Late(Duration::from_secs(2));
+    let fates = select(&[
+        Answered, Answered, Answered, NoRoom, NoRoom, AnswerLost, LATE,
+    ]);
     let cases = (select(&[0, 1, 15]), vec(fates, 0..12), vec(0..6_u16, 1..16));
     let rng = TestRng::deterministic_rng(RngAlgorithm::default());
     let mut runner = TestRunner::new_with_rng(Config::with_cases(count), rng);
