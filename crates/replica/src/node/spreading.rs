@@ -14,6 +14,7 @@ use crate::{
     identity::NodeId,
     limits,
     meta::Meta,
+    peers::PeerError,
     question::{Ask, Say},
 };
 
@@ -33,6 +34,16 @@ struct Move {
     term: u64,
     to: NodeId,
     made: Duration,
+    begun: Begun,
+}
+
+/// Whether a group's leader has begun a move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Begun {
+    Yes,
+    /// Its answer is missing.
+    Perhaps,
+    No,
 }
 
 /// A time in which nothing is moved to a node.
@@ -94,14 +105,15 @@ impl Node {
                 keeps_up && !moves.is_paused(voter, now) && self.may_lead(voter).await
             });
             if !join_all(asked).await.contains(&false) {
-                let next = Move {
+                let term = group.told().term;
+                let begun = self.move_leadership(group, from, node).await;
+                moves.last = (begun != Begun::No).then_some(Move {
                     group: group.id(),
-                    term: group.told().term,
+                    term,
                     to: node,
                     made: now,
-                };
-                let has_begun = self.move_leadership(group, from, node).await;
-                moves.last = has_begun.then_some(next);
+                    begun,
+                });
                 return;
             }
         }
@@ -124,7 +136,10 @@ impl Node {
             moves.last = Some(last);
             return;
         };
-        if let Some(pause) = moves.note(last.to, has_won, now) {
+        // A node that may never have had the offer has not lost.
+        if (has_won || last.begun == Begun::Yes)
+            && let Some(pause) = moves.note(last.to, has_won, now)
+        {
             tracing::warn!(
                 replica = self.name_of(last.to),
                 group = group.name(),
@@ -139,14 +154,16 @@ impl Node {
         groups.filter(move |group| group.leader() == Some(node))
     }
 
-    /// Whether `from` says that it has begun.
-    async fn move_leadership(&self, group: &Group, from: NodeId, to: NodeId) -> bool {
+    async fn move_leadership(&self, group: &Group, from: NodeId, to: NodeId) -> Begun {
         if from == self.me() {
-            group.offer(to).await.is_ok()
-        } else {
-            let ask = Ask::HandOver(to.get());
-            let asked = self.asker.ask(from, group.id().0, ask, limits::ASK_MAX);
-            matches!(asked.await, Ok(Say::Done(())))
+            return group.offer(to).await.map_or(Begun::No, |()| Begun::Yes);
+        }
+        let (asker, ask) = (&self.asker, Ask::HandOver(to.get()));
+        let asked = asker.answer_or_refusal(from, group.id().0, ask, limits::ASK_MAX);
+        match asked.await {
+            Ok(Say::Done(())) => Begun::Yes,
+            Err(PeerError::NoAnswer(_)) => Begun::Perhaps,
+            Ok(_) | Err(PeerError::Unreachable(_)) => Begun::No,
         }
     }
 }

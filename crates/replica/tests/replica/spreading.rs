@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    cluster::{self, Cluster, logged::Logged},
+    cluster::{self, Cluster, logged::Logged, offers::Fate},
     slow_elections::{delay_all_syncs, end, publish_steadily, stores_soon},
 };
 
@@ -190,14 +190,58 @@ async fn a_replica_is_not_passed_over_for_an_offer_that_a_lost_leader_never_made
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_offer_that_is_lost_is_made_again_and_counts_against_nobody() {
+    for seed in cluster::seeds(168..171) {
+        let pauses = Logged::with(PAUSE);
+        let cluster = three_shards(seed).await;
+        let before = cluster.leaders(0).await;
+        cluster.net.offers.plan(Fate::Lost);
+        cluster.net.offers.sent().await;
+        sleep(NO_PAUSE).await;
+        assert_eq!(cluster.leaders(0).await, before, "seed {seed}");
+        sleep(NO_PAUSE).await;
+        let after = cluster.leaders(0).await;
+        assert!(is_spread(&cluster, &after), "seed {seed}: {after:?}");
+        assert_eq!(pauses.count(), 0, "seed {seed}");
+        end(cluster).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_is_not_passed_over_where_the_leader_has_chosen_another_successor() {
+    for seed in cluster::seeds(171..175) {
+        // The offer comes behind that hand-over, or in the middle of it.
+        for (sync_ms, late_ms) in [(0, 1_500), (400, 200)] {
+            let pauses = Logged::with(PAUSE);
+            let cluster = three_shards(seed).await;
+            let (most, _) = cluster.leaders(0).await.swap_remove(3);
+            let most = cluster.places.iter().position(|it| it.name == most);
+            delay_all_syncs(&cluster, sync_ms);
+            let late = Fate::Late(Duration::from_millis(late_ms));
+            cluster.net.offers.plan(late);
+            cluster.net.offers.sent().await;
+            let most = cluster.replica(most.expect("a leader"));
+            most.hand_over(Duration::from_secs(5)).await;
+            sleep(NO_PAUSE).await;
+            assert_eq!(pauses.count(), 0, "seed {seed}, {sync_ms} ms");
+            end(cluster).await;
+        }
+    }
+}
+
 /// A replica that is given one shard too many has to give one up again.
 #[tokio::test(start_paused = true)]
 async fn no_shard_is_moved_while_the_election_of_the_last_move_goes_on() {
     for seed in cluster::seeds(165..168) {
         // The next look comes before the winner is heard, or before its vote is synced.
-        for sync_ms in [1_000, 1_300, 1_600, 1_900] {
-            let case = format!("seed {seed}, {sync_ms} ms");
+        let answered = [1_000, 1_300, 1_600, 1_900].map(|ms| (ms, false));
+        for (sync_ms, is_answer_lost) in answered.into_iter().chain([(1_900, true)]) {
+            let case = format!("seed {seed}, {sync_ms} ms, {is_answer_lost}");
             let cluster = three_shards(seed).await;
+            if is_answer_lost {
+                cluster.net.offers.plan(Fate::AnswerLost);
+            }
             let (name, _) = cluster.leaders(0).await.swap_remove(0);
             let meta = cluster.places.iter().position(|it| it.name == name);
             let meta = meta.expect("a leader");
@@ -227,6 +271,9 @@ async fn no_shard_is_moved_while_the_election_of_the_last_move_goes_on() {
                 sleep(Duration::from_millis(50)).await;
             }
             assert_eq!(most, 1, "elections at once, {case}");
+            if is_answer_lost {
+                cluster.net.offers.sent().await;
+            }
             end(cluster).await;
         }
     }

@@ -4,6 +4,7 @@ mod hang;
 mod leaders;
 pub(crate) mod logged;
 pub(crate) mod net;
+pub(crate) mod offers;
 pub(crate) mod pause;
 
 use std::{

@@ -12,12 +12,15 @@ use halley_env::BoxFuture;
 use halley_replica::{Answering, Lane, PeerError, Peers, Stream};
 use tokio::sync::Notify;
 
+use super::offers::{Fate, Offers};
+
 /// The network. One for all replicas of a test.
 #[derive(Debug, Default)]
 pub(crate) struct Net {
     state: Mutex<State>,
     changed: Notify,
     healed: Notify,
+    pub(crate) offers: Offers,
 }
 
 #[derive(Debug, Default)]
@@ -245,7 +248,12 @@ impl Peers for Cable {
         let to = to.to_owned();
         *self.net.state().asked.entry(to.clone()).or_default() += 1;
         let way = (self.own.clone(), to.clone());
-        let queued = self.net.state().queued.get(&way).copied();
+        let fate = self.net.offers.fate_of(&question);
+        let queued = match fate {
+            Some(Fate::Late(time)) => Some(time),
+            Some(Fate::Lost) => Some(2 * deadline),
+            _ => self.net.state().queued.get(&way).copied(),
+        };
         Box::pin(async move {
             let asking = async {
                 if let Some(time) = queued {
@@ -255,7 +263,7 @@ impl Peers for Cable {
                 let there = there.ok_or_else(|| PeerError::Unreachable(to.clone()))?;
                 let answer = there.ask(question).await;
                 self.net.reach(&to, &to).await;
-                if self.net.passes(&to, &self.own) {
+                if self.net.passes(&to, &self.own) && fate != Some(Fate::AnswerLost) {
                     return Ok(answer);
                 }
                 std::future::pending().await

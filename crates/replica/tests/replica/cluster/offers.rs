@@ -1,0 +1,48 @@
+//! What the network does to the questions by which the leader of meta has a leadership moved.
+
+use std::{sync::Mutex, time::Duration};
+
+use bytes::Bytes;
+use prost::Message as _;
+use tokio::sync::Notify;
+
+/// What becomes of such a question.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fate {
+    Late(Duration),
+    Lost,
+    AnswerLost,
+}
+
+/// Of one network.
+#[derive(Debug, Default)]
+pub(crate) struct Offers {
+    next: Mutex<Option<Fate>>,
+    sent: Notify,
+}
+
+/// The field of a question that asks for it, in wire 1.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Question {
+    #[prost(fixed64, optional, tag = "25")]
+    hand_over_to: Option<u64>,
+}
+
+impl Offers {
+    /// That of the next one.
+    pub(crate) fn plan(&self, fate: Fate) {
+        *self.next.lock().expect("no panic") = Some(fate);
+    }
+
+    /// Completes once the planned one has been sent.
+    pub(crate) async fn sent(&self) {
+        let sent = tokio::time::timeout(Duration::from_secs(30), self.sent.notified());
+        sent.await.expect("a leadership is moved");
+    }
+
+    pub(super) fn fate_of(&self, question: &Bytes) -> Option<Fate> {
+        let is_offer = || Question::decode(&question[..]).is_ok_and(|it| it.hand_over_to.is_some());
+        let fate = self.next.lock().expect("no panic").take_if(|_| is_offer());
+        fate.inspect(|_| self.sent.notify_one())
+    }
+}
