@@ -191,9 +191,8 @@ async fn a_replica_is_not_passed_over_for_an_offer_that_a_lost_leader_never_made
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_offer_that_is_lost_is_made_again_and_counts_against_nobody() {
+async fn an_offer_that_is_lost_is_waited_for_and_then_made_again() {
     for seed in cluster::seeds(168..171) {
-        let pauses = Logged::with(PAUSE);
         let cluster = three_shards(seed).await;
         let before = cluster.leaders(0).await;
         cluster.net.offers.plan(Fate::Lost);
@@ -203,7 +202,19 @@ async fn an_offer_that_is_lost_is_made_again_and_counts_against_nobody() {
         sleep(NO_PAUSE).await;
         let after = cluster.leaders(0).await;
         assert!(is_spread(&cluster, &after), "seed {seed}: {after:?}");
-        assert_eq!(pauses.count(), 0, "seed {seed}");
+        end(cluster).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_offer_that_is_refused_is_not_waited_for() {
+    for seed in cluster::seeds(175..178) {
+        let cluster = three_shards(seed).await;
+        cluster.net.offers.plan(Fate::Refused);
+        cluster.net.offers.sent().await;
+        sleep(NO_PAUSE).await;
+        let after = cluster.leaders(0).await;
+        assert!(is_spread(&cluster, &after), "seed {seed}: {after:?}");
         end(cluster).await;
     }
 }

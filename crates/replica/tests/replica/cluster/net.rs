@@ -249,6 +249,7 @@ impl Peers for Cable {
         *self.net.state().asked.entry(to.clone()).or_default() += 1;
         let way = (self.own.clone(), to.clone());
         let fate = self.net.offers.fate_of(&question);
+        let question = fate.map(|it| it.arriving(&question)).unwrap_or(question);
         let queued = match fate {
             Some(Fate::Late(time)) => Some(time),
             Some(Fate::Lost) => Some(2 * deadline),

@@ -12,6 +12,8 @@ pub(crate) enum Fate {
     Late(Duration),
     Lost,
     AnswerLost,
+    /// It arrives without its successor, so that the leader refuses it.
+    Refused,
 }
 
 /// Of one network.
@@ -26,6 +28,19 @@ pub(crate) struct Offers {
 struct Question {
     #[prost(fixed64, optional, tag = "25")]
     hand_over_to: Option<u64>,
+}
+
+impl Fate {
+    /// What arrives of `question`.
+    pub(super) fn arriving(self, question: &Bytes) -> Bytes {
+        let mut arriving = question.to_vec();
+        if self == Self::Refused {
+            // The last value of a field counts.
+            let hand_over_to = Some(0);
+            arriving.extend(Question { hand_over_to }.encode_to_vec());
+        }
+        arriving.into()
+    }
 }
 
 impl Offers {
