@@ -1,5 +1,5 @@
 //! How many publishes of a stream may be on their way: as many as a client may have unanswered, and fewer once a shard's leader had
-//! no room for one, or one was refused twice. So its client is held back, and need not send anything again.
+//! no room for one, an answer was missing, or one was refused twice. So its client is held back, and need not send anything again.
 //!
 //! Invariant: one may always be on its way.
 
@@ -38,11 +38,6 @@ impl Pace {
     /// Whether another one may go beside so many.
     pub(super) fn allows(&self, on_their_way: usize) -> bool {
         on_their_way < self.most
-    }
-
-    /// Whether it has yet to recover from [`Pace::slow_down`].
-    pub(super) const fn is_slowed(&self) -> bool {
-        self.most < STREAM_IN_FLIGHT_MAX
     }
 
     /// One was stored.

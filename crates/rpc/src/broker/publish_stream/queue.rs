@@ -361,13 +361,16 @@ impl Queue {
     /// Has the oldest one wait again, which was refused for now, and all behind it that were.
     fn take_back(&mut self) {
         let ends = self.ends();
-        let (mut had_no_room, mut is_repeated) = (false, false);
+        // Overtaking once, as during a hand-over, is no sign of too many, unless the stream is held back already.
+        let (mut had_no_room, mut are_too_many) = (false, !self.pace.allows(self.entries.len()));
         for (place, entry) in (self.first..).zip(&mut self.entries) {
             entry.state = match std::mem::replace(&mut entry.state, State::OnItsWay) {
                 State::Back(mut order, Err(error)) if refused_for_now(&error).is_some() => {
-                    let has_no_room = matches!(refused_for_now(&error), Some(ForNow::NoRoom));
+                    let why = refused_for_now(&error);
+                    let has_no_room = matches!(why, Some(ForNow::NoRoom));
                     had_no_room |= has_no_room;
-                    is_repeated |= std::mem::replace(&mut entry.was_taken_back, true);
+                    are_too_many |= !matches!(why, Some(ForNow::OutOfSequence));
+                    are_too_many |= std::mem::replace(&mut entry.was_taken_back, true);
                     // Planted: see docs/internals/planted-bugs.md.
                     let is_next = place == self.first || cfg!(halley_bug = "all_resent_as_next");
                     if is_next && !has_no_room {
@@ -387,8 +390,7 @@ impl Queue {
             };
         }
         self.waiting.make_contiguous().sort_unstable();
-        // Overtaking once, as during a change of leader, is no sign of too many.
-        if had_no_room || is_repeated || self.pace.is_slowed() {
+        if are_too_many {
             self.pace.slow_down(self.entries.len());
         }
         if had_no_room {

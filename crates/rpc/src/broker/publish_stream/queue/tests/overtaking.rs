@@ -76,11 +76,22 @@ async fn copies_that_overtake_each_other_too_slow_their_stream_down() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn overtaking_slows_a_stream_down_that_has_found_no_room_lately() {
-    let without = [hundredth(Fate::NoRoom), vec![Fate::Answered; 400]].concat();
-    let with = [without.clone(), vec![OVERTAKEN]].concat();
-    let without = publish_steadily(1_000, &without).await;
-    let with = publish_steadily(1_000, &with).await;
-    assert!(without.fewest <= 20, "half of the 40 of a round trip");
-    assert!(with.fewest < without.fewest, "{}", with.fewest);
+async fn no_room_and_a_missing_answer_slow_a_stream_down_at_once() {
+    for fate in [Fate::NoRoom, Fate::AnswerLost] {
+        let fewest = publish_steadily(200, &hundredth(fate)).await.fewest;
+        assert!(fewest <= 20, "of 40 in a round trip, {fate:?}: {fewest}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn overtaking_slows_a_stream_down_only_while_it_is_held_back() {
+    let before = publish_steadily(1_000, &hundredth(Fate::NoRoom)).await;
+    for (between, is_held_back) in [(30, true), (600, false)] {
+        let mut fates = hundredth(Fate::NoRoom);
+        fates.extend([Fate::Answered].repeat(between));
+        fates.push(OVERTAKEN);
+        let Steady { waits, fewest } = publish_steadily(1_000, &fates).await;
+        assert!(waits.iter().sum::<Duration>() > before.waits.iter().sum::<Duration>());
+        assert_eq!(fewest < before.fewest, is_held_back, "{fewest}");
+    }
 }
