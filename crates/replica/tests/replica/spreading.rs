@@ -41,6 +41,27 @@ async fn sees_soon(cluster: &Cluster, witness: usize, node: usize, leads: bool) 
     timeout(NO_PAUSE, seeing).await.is_ok()
 }
 
+/// Who leads `group`, once somebody does in a later term than this one.
+async fn winner(cluster: &Cluster, group: usize, term: u64) -> String {
+    let winning = async {
+        loop {
+            match cluster.leaders(0).await.swap_remove(group) {
+                (leader, its) if !leader.is_empty() && its > term => return leader,
+                _ => sleep(Duration::from_millis(50)).await,
+            }
+        }
+    };
+    let won = timeout(Duration::from_secs(30), winning).await;
+    won.expect("the election ends")
+}
+
+async fn name_of(cluster: &Cluster, id: u64) -> String {
+    let admin = cluster.replica(0).admin();
+    let status = admin.status(Duration::from_secs(5)).await;
+    let mut members = status.expect("it has a cluster").members.into_iter();
+    members.find(|it| it.id == id).expect("a member").name
+}
+
 /// Whether each replica is among the `leaders` of the shards, which come behind that of meta.
 fn is_spread(cluster: &Cluster, leaders: &[(String, u64)]) -> bool {
     let leads = |name: &String| leaders[1..].iter().any(|(leader, _)| leader == name);
@@ -226,16 +247,21 @@ async fn a_replica_is_not_passed_over_where_the_leader_has_chosen_another_succes
         for (sync_ms, late_ms) in [(0, 1_500), (400, 200)] {
             let pauses = Logged::with(PAUSE);
             let cluster = three_shards(seed).await;
-            let (most, _) = cluster.leaders(0).await.swap_remove(3);
-            let most = cluster.places.iter().position(|it| it.name == most);
+            let before = cluster.leaders(0).await;
+            let most = cluster.places.iter().position(|it| it.name == before[3].0);
+            let moved = (1..=3).find(|group| before[*group].0 == before[3].0);
+            let moved = moved.expect("it leads a shard");
             delay_all_syncs(&cluster, sync_ms);
             let late = Fate::Late(Duration::from_millis(late_ms));
             cluster.net.offers.plan(late);
-            cluster.net.offers.sent().await;
+            let offered = name_of(&cluster, cluster.net.offers.sent().await).await;
             let most = cluster.replica(most.expect("a leader"));
             most.hand_over(Duration::from_secs(5)).await;
+            let chosen = winner(&cluster, moved, before[moved].1).await;
+            let case = format!("seed {seed}, {sync_ms} ms");
+            assert_ne!(chosen, offered, "{case}");
             sleep(NO_PAUSE).await;
-            assert_eq!(pauses.count(), 0, "seed {seed}, {sync_ms} ms");
+            assert_eq!(pauses.count(), 0, "{case}");
             end(cluster).await;
         }
     }
@@ -282,9 +308,7 @@ async fn no_shard_is_moved_while_the_election_of_the_last_move_goes_on() {
                 sleep(Duration::from_millis(50)).await;
             }
             assert_eq!(most, 1, "elections at once, {case}");
-            if is_answer_lost {
-                cluster.net.offers.sent().await;
-            }
+            assert_eq!(cluster.net.offers.is_sent(), is_answer_lost, "{case}");
             end(cluster).await;
         }
     }

@@ -4,7 +4,7 @@ use std::{sync::Mutex, time::Duration};
 
 use bytes::Bytes;
 use prost::Message as _;
-use tokio::sync::Notify;
+use tokio::sync::watch;
 
 /// What becomes of such a question.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +20,8 @@ pub(crate) enum Fate {
 #[derive(Debug, Default)]
 pub(crate) struct Offers {
     next: Mutex<Option<Fate>>,
-    sent: Notify,
+    /// The id of the successor that the planned one has named.
+    sent: watch::Sender<Option<u64>>,
 }
 
 /// The field of a question that asks for it, in wire 1.
@@ -46,18 +47,26 @@ impl Fate {
 impl Offers {
     /// That of the next one.
     pub(crate) fn plan(&self, fate: Fate) {
+        self.sent.send_replace(None);
         *self.next.lock().expect("no panic") = Some(fate);
     }
 
-    /// Completes once the planned one has been sent.
-    pub(crate) async fn sent(&self) {
-        let sent = tokio::time::timeout(Duration::from_secs(30), self.sent.notified());
-        sent.await.expect("a leadership is moved");
+    /// Completes once the planned one has been sent, with the id of its successor.
+    pub(crate) async fn sent(&self) -> u64 {
+        let mut sent = self.sent.subscribe();
+        let sent = tokio::time::timeout(Duration::from_secs(30), sent.wait_for(Option::is_some));
+        let sent = sent.await.ok().and_then(|it| *it.ok()?);
+        sent.expect("a leadership is moved")
+    }
+
+    pub(crate) fn is_sent(&self) -> bool {
+        self.sent.borrow().is_some()
     }
 
     pub(super) fn fate_of(&self, question: &Bytes) -> Option<Fate> {
-        let is_offer = || Question::decode(&question[..]).is_ok_and(|it| it.hand_over_to.is_some());
-        let fate = self.next.lock().expect("no panic").take_if(|_| is_offer());
-        fate.inspect(|_| self.sent.notify_one())
+        let mut next = self.next.lock().expect("no panic");
+        let to = next.and_then(|_| Question::decode(&question[..]).ok()?.hand_over_to)?;
+        self.sent.send_replace(Some(to));
+        next.take()
     }
 }
