@@ -1,6 +1,6 @@
 //! How many publishes of a stream may be on their way: as many as a client may have unanswered, and fewer once a shard's leader had
-//! no room for one, an answer was missing, or one was refused twice or while no more could go. So its client is held back, and need
-//! not send anything again.
+//! no room for one, or one was refused after a missing answer, twice, or while as many were unanswered as the pace allows. So its
+//! client is held back, and need not send anything again.
 //!
 //! Invariant: one may always be on its way.
 

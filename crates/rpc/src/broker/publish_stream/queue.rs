@@ -361,7 +361,7 @@ impl Queue {
     /// Has the oldest one wait again, which was refused for now, and all behind it that were.
     fn take_back(&mut self) {
         let ends = self.ends();
-        // Overtaking once, as during a hand-over, is no sign of too many, unless the stream is held back already.
+        // Overtaking once, as during a hand-over, is no sign of too many, unless as many are unanswered as the pace allows.
         let (mut had_no_room, mut are_too_many) = (false, !self.pace.allows(self.entries.len()));
         for (place, entry) in (self.first..).zip(&mut self.entries) {
             entry.state = match std::mem::replace(&mut entry.state, State::OnItsWay) {
