@@ -146,7 +146,7 @@ pub(crate) const KEEPING_UP_LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
 pub(crate) const BEHIND_LOOKS: usize = 5;
 /// How often the spread of leaders is looked at.
 pub(crate) const SPREAD_EVERY: Duration = Duration::from_secs(5);
-/// How long the next move of a leadership waits for the winner of the last.
+/// How long the next move of a leadership waits for the election of the last to begin.
 pub(crate) const MOVE_AWAITED_MAX: Duration = Duration::from_secs(20);
 /// The first and the longest pause before a leadership is moved again to a node that has not won the last one.
 pub(crate) const SPREAD_AGAIN_MIN: Duration = Duration::from_secs(20);

@@ -21,7 +21,7 @@ use crate::{
 /// What came of this node's moves. A node whose disk alone is slow loses each election to a quicker one, while publishers wait.
 #[derive(Debug, Default)]
 pub(super) struct Moves {
-    /// Until its election is over. Meanwhile its group counts for nobody, and another move could be one too many.
+    /// Until it is judged. No other is made meanwhile, since its election may yet begin.
     last: Option<Move>,
     /// Of the nodes that have not won the last leadership that was moved to them.
     pauses: BTreeMap<NodeId, Pause>,
@@ -76,6 +76,10 @@ impl Moves {
 impl Node {
     /// As leader of meta: moves one leadership from a node that has two more than another, if any.
     pub(super) async fn spread_leaders(&self, moves: &mut Moves) {
+        // A group without a leader counts for nobody. And what keeps its election from ending would do so for the next.
+        if !self.groups().iter().all(|group| has_known_leader(group)) {
+            return;
+        }
         let now = self.env.clock.monotonic();
         self.judge_last_move(moves, now);
         let Some(meta) = self.meta().filter(|meta| meta.group.leads()) else {
@@ -119,21 +123,17 @@ impl Node {
         }
     }
 
-    /// Notes what came of the last move, unless its election goes on. One whose winner is not heard in time counts for nothing.
+    /// Notes who has won the last move's election. A move for which none begins in time counts for nothing.
     fn judge_last_move(&self, moves: &mut Moves, now: Duration) {
-        let last = moves.last.take();
-        let Some(last) = last.filter(|it| now < it.made + limits::MOVE_AWAITED_MAX) else {
+        let Some(last) = moves.last.take() else {
             return;
         };
-        let Some(group) = self.groups().into_iter().find(|it| it.id() == last.group) else {
+        let Some(group) = self.group(last.group) else {
             return;
         };
-        // A winner is heard before its vote is synced, and counted only then.
-        let is_counted = group.leader().is_some() && group.leader() == group.likely_leader();
         // Who leads now does not tell: the winner may have given it up since, for a full disk or a restart.
-        let has_won = group.has_led_after(last.to, last.term);
-        let Some(has_won) = has_won.filter(|_| is_counted) else {
-            moves.last = Some(last);
+        let Some(has_won) = group.has_led_after(last.to, last.term) else {
+            moves.last = (now < last.made + limits::MOVE_AWAITED_MAX).then_some(last);
             return;
         };
         // A node that may never have had the offer has not lost.
@@ -166,6 +166,11 @@ impl Node {
             Ok(_) | Err(PeerError::Unreachable(_)) => Begun::No,
         }
     }
+}
+
+/// A winner is heard before this node has synced its vote, and counted only then.
+fn has_known_leader(group: &Group) -> bool {
+    group.leader().is_some() && group.leader() == group.likely_leader()
 }
 
 /// Whether this leader of `group` hears `node`, which lacks little.

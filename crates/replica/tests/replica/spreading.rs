@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    cluster::{self, Cluster, logged::Logged, offers::Fate},
+    cluster::{self, Cluster, Place, logged::Logged, offers::Fate},
     slow_elections::{delay_all_syncs, end, publish_steadily, stores_soon},
 };
 
@@ -311,5 +311,52 @@ async fn no_shard_is_moved_while_the_election_of_the_last_move_goes_on() {
             assert_eq!(cluster.net.offers.is_sent(), is_answer_lost, "{case}");
             end(cluster).await;
         }
+    }
+}
+
+/// Leaders stay with syncs of this length, but none is elected.
+const NO_ELECTION_MS: u64 = 3_500;
+
+/// Three shards, of which one has been moved a minute ago. Who led before, and the groups that have no leader now.
+async fn after_a_move_that_nobody_wins(seed: u64) -> (Cluster, Vec<(String, u64)>, Vec<usize>) {
+    let cluster = three_shards(seed).await;
+    let before = cluster.leaders(0).await;
+    delay_all_syncs(&cluster, NO_ELECTION_MS);
+    sleep(Duration::from_secs(65)).await;
+    let after = cluster.leaders(0).await;
+    let moved = (0..after.len()).filter(|group| after[*group] != before[*group]);
+    let moved = moved.collect();
+    (cluster, before, moved)
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_election_that_does_not_end_costs_no_second_shard_its_leader() {
+    for seed in cluster::seeds(178..181) {
+        let (cluster, before, moved) = after_a_move_that_nobody_wins(seed).await;
+        assert_eq!(moved.len(), 1, "seed {seed}: {moved:?} of {before:?}");
+        assert_eq!(cluster.leaders(0).await[moved[0]].0, "", "seed {seed}");
+        delay_all_syncs(&cluster, 0);
+        sleep(Duration::from_secs(60)).await;
+        let after = cluster.leaders(0).await;
+        assert!(is_spread(&cluster, &after), "seed {seed}: {after:?}");
+        end(cluster).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_loses_a_long_election_is_passed_over() {
+    for seed in cluster::seeds(181..184) {
+        let pauses = Logged::with(PAUSE);
+        let (cluster, before, moved) = after_a_move_that_nobody_wins(seed).await;
+        let has_led = |place: &&Place| before.iter().any(|it| it.0 == place.name);
+        for place in cluster.places.iter().filter(has_led) {
+            place.hang.delay_syncs(0);
+        }
+        let won = winner(&cluster, moved[0], before[moved[0]].1).await;
+        assert!(before.iter().any(|it| it.0 == won), "seed {seed}: {won}");
+        // One look, and too little for the next one.
+        sleep(Duration::from_millis(5_500)).await;
+        assert_eq!(pauses.count(), 1, "seed {seed}");
+        end(cluster).await;
     }
 }
