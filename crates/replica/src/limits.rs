@@ -131,8 +131,12 @@ pub(crate) const HANDED_OVER_LACKS_MAX: u64 = 256;
 pub(crate) const LEARNER_SILENT_MAX: Duration = Duration::from_secs(600);
 /// How often a learner, or whoever hears of no leader, asks whether it still is a member.
 pub(crate) const START_SAID_EVERY: Duration = Duration::from_secs(60);
-/// How often the log's writes are looked at: the next three limits count these looks.
+/// How often the log's writes are looked at: the next five limits count these looks.
 pub(crate) const WRITES_LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
+/// Looks that find a write of the log again, after which it counts as slow: every write that takes [`VOTE_ANSWER_MAX`] does.
+pub(crate) const DISK_SLOW_SECONDS: u64 = 2;
+/// For how long a node spreads no leaderships after such a write.
+pub(crate) const DISK_SLOW_REMEMBERED_SECONDS: u64 = 15;
 /// A node that waits so long for one write takes no leaderships. Less than the next limit: where all disks stop at once, none
 /// counts on the others.
 pub(crate) const DISK_LATE_SECONDS: u64 = 3;

@@ -24,6 +24,8 @@ pub(super) struct HungDisk {
     seconds: AtomicU64,
     /// The number of that write.
     write: AtomicU64,
+    /// For how many more looks a slow write is remembered.
+    slow_for: AtomicU64,
     others_go_on: AtomicBool,
 }
 
@@ -36,12 +38,22 @@ impl HungDisk {
         } else {
             self.seconds.store(0, Ordering::Release);
         }
+        let slow_for = match self.seconds.load(Ordering::Acquire) >= limits::DISK_SLOW_SECONDS {
+            true => limits::DISK_SLOW_REMEMBERED_SECONDS,
+            false => self.slow_for.load(Ordering::Acquire).saturating_sub(1),
+        };
+        self.slow_for.store(slow_for, Ordering::Release);
     }
 
     /// Whether the last two looks found the write that is `awaited` now.
     fn stands_still(&self, awaited: Option<u64>) -> bool {
         self.seconds.load(Ordering::Acquire) > 0
             && awaited == Some(self.write.load(Ordering::Acquire))
+    }
+
+    /// Whether a write has lately taken about as long as a candidate waits for a vote, or longer.
+    pub(super) fn was_slow(&self) -> bool {
+        self.slow_for.load(Ordering::Acquire) > 0
     }
 
     /// Whether it may turn out to hang.
@@ -132,5 +144,20 @@ mod tests {
         disk.note(Some(7), Some(7));
         assert!(disk.stands_still(Some(7)));
         assert!(!disk.stands_still(Some(8)) && !disk.stands_still(None));
+    }
+
+    #[test]
+    fn a_write_that_three_looks_found_is_remembered_as_slow_for_a_while() {
+        let disk = HungDisk::default();
+        for (before, awaited) in [(5, 6), (6, 6), (6, 7), (7, 7)] {
+            disk.note(Some(before), Some(awaited));
+            assert!(!disk.was_slow());
+        }
+        disk.note(Some(7), Some(7));
+        for _ in 0..limits::DISK_SLOW_REMEMBERED_SECONDS {
+            assert!(disk.was_slow());
+            disk.note(None, None);
+        }
+        assert!(!disk.was_slow());
     }
 }

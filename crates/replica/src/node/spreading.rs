@@ -88,6 +88,10 @@ impl Node {
         if moves.last.is_some() || meta.machine.with(|state| state.change().is_some()) {
             return;
         }
+        // A leader goes on with disks on which no other is elected, and the others' may be like this one.
+        if self.hung_disk.was_slow() {
+            return;
+        }
         let me = self.me();
         let count = |node| self.shards_led_by(node).count();
         let mut voters: Vec<_> = meta.machine.with(Meta::voters).into_iter().collect();

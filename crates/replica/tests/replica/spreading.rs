@@ -360,3 +360,41 @@ async fn a_replica_that_loses_a_long_election_is_passed_over() {
         end(cluster).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_cluster_keeps_its_leaders_while_its_disks_are_too_slow_for_an_election() {
+    for seed in cluster::seeds(184..187) {
+        // After the restart meta is due to move among two shards, and a shard among three.
+        for (shards, restarted) in [(2, 0), (3, 1)] {
+            let mut cluster = Cluster::new(3, seed);
+            cluster.shards = shards;
+            cluster.start_all().await;
+            cluster.served(0).await;
+            sleep(NO_PAUSE).await;
+            let (other, case) = ((restarted + 1) % 3, format!("seed {seed}, {shards}"));
+            let leaving = cluster.replica(restarted);
+            leaving.hand_over(Duration::from_secs(3)).await;
+            cluster.stop(restarted).await;
+            // The other two share what it has left.
+            sleep(NO_PAUSE).await;
+            delay_all_syncs(&cluster, NO_ELECTION_MS);
+            cluster.places[restarted].hang.delay_syncs(0);
+            // They learn of their disks by using them, whether that publish is in time or not.
+            cluster.stores(other).await;
+            let before = cluster.leaders(other).await;
+            cluster.start(restarted).await;
+            // The other shards are quiet.
+            let channel = cluster.channel_of_each_shard().pop().expect("a shard");
+            for _ in 0..12 {
+                let published = cluster.publish_to(other, &channel, 10).await;
+                assert!(published.is_ok(), "{case}: {published:?}");
+            }
+            assert_eq!(cluster.leaders(other).await, before, "{case}");
+            delay_all_syncs(&cluster, 0);
+            // Nothing is written that would tell of it.
+            sleep(NO_PAUSE).await;
+            assert!(sees_soon(&cluster, other, restarted, true).await, "{case}");
+            end(cluster).await;
+        }
+    }
+}
