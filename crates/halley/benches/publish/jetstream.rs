@@ -272,12 +272,16 @@ async fn publisher_of(
 ) {
     let data = "x".repeat(BYTES);
     let (mut sent, mut flying) = (0, 0);
-    while !count.is_over() {
-        while flying < shape.in_flight {
+    // It waits for every answer: with some lost, fewer would have been in flight than the row says.
+    loop {
+        while !count.is_over() && flying < shape.in_flight {
             let channel = (publisher * 61 + sent) % shape.channels;
             let event = format!("PUB bench.{channel} _INBOX.b.{publisher} {BYTES}\r\n{data}\r\n");
             up.send(event.into_bytes()).expect("it is connected");
             (sent, flying) = (sent + 1, flying + 1);
+        }
+        if flying == 0 {
+            return;
         }
         let answer = answers.recv().await.expect("it is connected");
         assert!(
