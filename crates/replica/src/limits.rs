@@ -135,7 +135,7 @@ pub(crate) const START_SAID_EVERY: Duration = Duration::from_secs(60);
 pub(crate) const WRITES_LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
 /// Looks that find a write of the log again, after which it counts as slow: every write that takes [`VOTE_ANSWER_MAX`] does.
 pub(crate) const DISK_SLOW_SECONDS: u64 = 2;
-/// For how long a node spreads no leaderships after such a write.
+/// For how long spreading counts on no vote of a node after such a write.
 pub(crate) const DISK_SLOW_REMEMBERED_SECONDS: u64 = 15;
 /// A node that waits so long for one write takes no leaderships. Less than the next limit: where all disks stop at once, none
 /// counts on the others.

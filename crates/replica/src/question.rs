@@ -32,7 +32,7 @@ pub(crate) struct Question {
     pub(crate) process: u64,
     #[prost(
         oneof = "Ask",
-        tags = "10, 11, 12, 13, 14, 20, 22, 23, 24, 25, 26, 27, 28, 29, 32"
+        tags = "10, 11, 12, 13, 14, 20, 22, 23, 24, 25, 26, 27, 28, 29, 32, 33"
     )]
     pub(crate) ask: Option<Ask>,
 }
@@ -80,6 +80,9 @@ pub(crate) enum Ask {
     /// Whom do you reach that reaches you too? Who could not lead refuses the question, and so do earlier releases.
     #[prost(message, tag = "32")]
     Contacts(()),
+    /// Has a write of your log lately taken too long for a vote? Earlier releases refuse the question.
+    #[prost(message, tag = "33")]
+    SlowDisk(()),
 }
 
 /// A start of a disk, and the process that it is.
@@ -100,7 +103,7 @@ pub(crate) struct Said {
     pub(crate) from: u64,
     #[prost(
         oneof = "Say",
-        tags = "10, 11, 12, 14, 20, 22, 23, 24, 25, 26, 28, 29, 30, 31, 32"
+        tags = "10, 11, 12, 14, 20, 22, 23, 24, 25, 26, 28, 29, 30, 31, 32, 33"
     )]
     pub(crate) say: Option<Say>,
 }
@@ -139,6 +142,8 @@ pub(crate) enum Say {
     Refused(String),
     #[prost(message, tag = "32")]
     Contacts(ContactsForm),
+    #[prost(bool, tag = "33")]
+    SlowDisk(bool),
 }
 
 /// The nodes that one is in contact with, itself among them.

@@ -148,6 +148,7 @@ impl Node {
             Ask::Level(()) => Say::Level(level::KNOWN),
             Ask::Version(()) => Say::Version(env!("CARGO_PKG_VERSION").to_owned()),
             Ask::Clock(()) => Say::Clock(self.env.clock.wall_ms()),
+            Ask::SlowDisk(()) => Say::SlowDisk(self.hung_disk.was_slow()),
             Ask::Meta(command) => self.propose_meta_for(from, command).await,
             Ask::Barrier(()) if group == META => self.decisions_here().await,
             Ask::Barrier(()) => self.barrier_here(group).await,

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, time::Duration};
 use futures_util::future::join_all;
 use halley_store::GroupId;
 
-use super::Node;
+use super::{Node, begin::META};
 use crate::{
     group::Group,
     identity::NodeId,
@@ -88,10 +88,6 @@ impl Node {
         if moves.last.is_some() || meta.machine.with(|state| state.change().is_some()) {
             return;
         }
-        // A leader goes on with disks on which no other is elected, and the others' may be like this one.
-        if self.hung_disk.was_slow() {
-            return;
-        }
         let me = self.me();
         let count = |node| self.shards_led_by(node).count();
         let mut voters: Vec<_> = meta.machine.with(Meta::voters).into_iter().collect();
@@ -112,7 +108,8 @@ impl Node {
                 let keeps_up = voter == me || led.all(|group| is_current(group, voter));
                 keeps_up && !moves.is_paused(voter, now) && self.may_lead(voter).await
             });
-            if !join_all(asked).await.contains(&false) {
+            if !join_all(asked).await.contains(&false) && self.disks_could_elect(group, node).await
+            {
                 let term = group.told().term;
                 let begun = self.move_leadership(group, from, node).await;
                 moves.last = (begun != Begun::No).then_some(Move {
@@ -125,6 +122,25 @@ impl Node {
                 return;
             }
         }
+    }
+
+    /// Whether `node` and a majority of `group` sync a vote in time. A leader goes on with disks on which no other is elected.
+    async fn disks_could_elect(&self, group: &Group, node: NodeId) -> bool {
+        let (voters, answering) = (group.told_voters(), self.answering_nodes());
+        let asked = voters.iter().filter(|voter| answering.contains(voter));
+        let asked = asked.map(async |voter| self.has_quick_disk(voter).await.then_some(voter));
+        let quick: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
+        quick.contains(&node) && voters.has_majority(|voter| quick.contains(voter))
+    }
+
+    /// Whether `node` answers, and knows of no slow write. One of an earlier release refuses, and knows of none.
+    async fn has_quick_disk(&self, node: NodeId) -> bool {
+        if node == self.me() {
+            return !self.hung_disk.was_slow();
+        }
+        let (asker, ask) = (&self.asker, Ask::SlowDisk(()));
+        let asked = asker.answer_or_refusal(node, META.0, ask, limits::ASK_MIN);
+        matches!(asked.await, Ok(Say::SlowDisk(false) | Say::Refused(_)))
     }
 
     /// Notes who has won the last move's election. A move for which none begins in time counts for nothing.

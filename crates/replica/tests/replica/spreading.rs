@@ -398,3 +398,114 @@ async fn a_busy_cluster_keeps_its_leaders_while_its_disks_are_too_slow_for_an_el
         }
     }
 }
+
+/// Three shards among two replicas, after the third has left. Who leads meta, who the other is, and who has left.
+async fn after_one_has_left(seed: u64, left: usize) -> (Cluster, [usize; 3]) {
+    let mut cluster = three_shards(seed).await;
+    sleep(NO_PAUSE).await;
+    cluster
+        .replica(left)
+        .hand_over(Duration::from_secs(3))
+        .await;
+    cluster.stop(left).await;
+    sleep(NO_PAUSE).await;
+    let [one, other] = [1, 2].map(|step| (left + step) % 3);
+    let leads_meta = cluster.leaders(one).await[0].0 == cluster.places[one].name;
+    match leads_meta {
+        true => (cluster, [one, other, left]),
+        false => (cluster, [other, one, left]),
+    }
+}
+
+/// Publishes to one shard at `node` until `condition` has come.
+async fn publishing_until<T>(
+    cluster: &Cluster,
+    node: usize,
+    condition: impl Future<Output = T>,
+) -> T {
+    let channel = cluster.channel_of_each_shard().pop().expect("a shard");
+    let publishing = async {
+        loop {
+            let published = cluster.publish_to(node, &channel, 10).await;
+            assert!(published.is_ok(), "{published:?}");
+            sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        came = condition => came,
+        never = publishing => never,
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_quick_leader_of_meta_moves_nothing_while_the_other_disks_are_slow() {
+    for seed in cluster::seeds(187..189) {
+        for left in 0..3 {
+            let (mut cluster, [meta, other, left]) = after_one_has_left(seed, left).await;
+            for slow in [other, left] {
+                cluster.places[slow].hang.delay_syncs(NO_ELECTION_MS);
+            }
+            let before = cluster.leaders(meta).await;
+            cluster.start(left).await;
+            publishing_until(&cluster, meta, sleep(Duration::from_secs(120))).await;
+            let case = format!("seed {seed}, {left}");
+            assert_eq!(cluster.leaders(meta).await, before, "{case}");
+            delay_all_syncs(&cluster, 0);
+            sleep(NO_PAUSE).await;
+            assert!(sees_soon(&cluster, meta, left, true).await, "{case}");
+            end(cluster).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn leaderships_are_spread_where_only_the_leader_of_meta_has_a_slow_disk() {
+    for seed in cluster::seeds(189..191) {
+        for left in 0..3 {
+            let (mut cluster, [meta, other, left]) = after_one_has_left(seed, left).await;
+            cluster.places[meta].hang.delay_syncs(NO_ELECTION_MS);
+            publishing_until(&cluster, other, sleep(Duration::from_secs(10))).await;
+            cluster.start(left).await;
+            let spreading = async {
+                cluster.served(left).await;
+                sees_soon(&cluster, other, left, true).await
+            };
+            let leads = publishing_until(&cluster, other, spreading).await;
+            assert!(leads, "seed {seed}, {left}");
+            end(cluster).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_is_too_slow_to_win_costs_no_election() {
+    for seed in cluster::seeds(191..193) {
+        for left in 0..3 {
+            let (mut cluster, [meta, _, left]) = after_one_has_left(seed, left).await;
+            cluster.places[left].hang.delay_syncs(NO_ELECTION_MS);
+            let before = cluster.leaders(meta).await;
+            cluster.start(left).await;
+            publishing_until(&cluster, meta, sleep(Duration::from_secs(120))).await;
+            let case = format!("seed {seed}, {left}");
+            assert_eq!(cluster.leaders(meta).await, before, "{case}");
+            delay_all_syncs(&cluster, 0);
+            sleep(NO_PAUSE).await;
+            assert!(sees_soon(&cluster, meta, left, true).await, "{case}");
+            end(cluster).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn leaderships_are_spread_among_replicas_that_refuse_the_question_about_their_disks() {
+    for seed in cluster::seeds(193..196) {
+        let cluster = three_shards(seed).await;
+        cluster.net.offers.hide_disks();
+        sleep(NO_PAUSE).await;
+        let after = cluster.leaders(0).await;
+        assert!(is_spread(&cluster, &after), "seed {seed}: {after:?}");
+        assert!(cluster.net.offers.hidden() > 0, "seed {seed}");
+        end(cluster).await;
+    }
+}

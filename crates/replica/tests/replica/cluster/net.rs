@@ -250,6 +250,7 @@ impl Peers for Cable {
         let way = (self.own.clone(), to.clone());
         let fate = self.net.offers.fate_of(&question);
         let question = fate.map(|it| it.arriving(&question)).unwrap_or(question);
+        let question = self.net.offers.read(question);
         let queued = match fate {
             Some(Fate::Late(time)) => Some(time),
             Some(Fate::Lost) => Some(2 * deadline),

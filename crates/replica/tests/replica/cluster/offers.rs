@@ -1,6 +1,12 @@
 //! What the network does to the questions by which the leader of meta has a leadership moved.
 
-use std::{sync::Mutex, time::Duration};
+use std::{
+    sync::{
+        Mutex,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -22,6 +28,8 @@ pub(crate) struct Offers {
     next: Mutex<Option<Fate>>,
     /// The id of the successor that the planned one has named.
     sent: watch::Sender<Option<u64>>,
+    hides_disks: AtomicBool,
+    hidden: AtomicUsize,
 }
 
 /// The field of a question that asks for it, in wire 1.
@@ -29,6 +37,13 @@ pub(crate) struct Offers {
 struct Question {
     #[prost(fixed64, optional, tag = "25")]
     hand_over_to: Option<u64>,
+}
+
+/// The field of one that asks about a disk beforehand.
+#[derive(Clone, PartialEq, prost::Message)]
+struct DiskQuestion {
+    #[prost(message, optional, tag = "33")]
+    slow_disk: Option<()>,
 }
 
 impl Fate {
@@ -61,6 +76,29 @@ impl Offers {
 
     pub(crate) fn is_sent(&self) -> bool {
         self.sent.borrow().is_some()
+    }
+
+    /// Questions about disks arrive without that field from now on, which is how an earlier release reads them.
+    pub(crate) fn hide_disks(&self) {
+        self.hides_disks.store(true, Relaxed);
+    }
+
+    /// How many have.
+    pub(crate) fn hidden(&self) -> usize {
+        self.hidden.load(Relaxed)
+    }
+
+    /// What is read of `question`.
+    pub(super) fn read(&self, mut question: Bytes) -> Bytes {
+        if self.hides_disks.load(Relaxed)
+            && let Ok(field) = DiskQuestion::decode(&question[..])
+            && field.slow_disk.is_some()
+        {
+            // It is the last one.
+            question.truncate(question.len() - field.encoded_len());
+            self.hidden.fetch_add(1, Relaxed);
+        }
+        question
     }
 
     pub(super) fn fate_of(&self, question: &Bytes) -> Option<Fate> {
