@@ -80,7 +80,7 @@ pub(crate) enum Ask {
     /// Whom do you reach that reaches you too? Who could not lead refuses the question, and so do earlier releases.
     #[prost(message, tag = "32")]
     Contacts(()),
-    /// Has a write of your log lately taken too long for a vote? Earlier releases refuse the question.
+    /// Would your vote be late, as a write of your log was lately, or may you not vote? Earlier releases refuse the question.
     #[prost(message, tag = "33")]
     SlowDisk(()),
 }

@@ -148,7 +148,7 @@ impl Node {
             Ask::Level(()) => Say::Level(level::KNOWN),
             Ask::Version(()) => Say::Version(env!("CARGO_PKG_VERSION").to_owned()),
             Ask::Clock(()) => Say::Clock(self.env.clock.wall_ms()),
-            Ask::SlowDisk(()) => Say::SlowDisk(self.hung_disk.was_slow()),
+            Ask::SlowDisk(()) => Say::SlowDisk(!self.votes_in_time()),
             Ask::Meta(command) => self.propose_meta_for(from, command).await,
             Ask::Barrier(()) if group == META => self.decisions_here().await,
             Ask::Barrier(()) => self.barrier_here(group).await,
@@ -230,6 +230,11 @@ impl Node {
         while held(&self.formation).is_storing() && clock.monotonic() < ends {
             clock.sleep(limits::FORM_EVERY).await;
         }
+    }
+
+    /// Whether this node may vote, and no write has lately taken too long for that.
+    pub(super) fn votes_in_time(&self) -> bool {
+        self.voting.load(Ordering::Acquire) && !self.hung_disk.was_slow()
     }
 
     /// Whether this node takes leaderships over.

@@ -133,14 +133,18 @@ impl Node {
         quick.contains(&node) && voters.has_majority(|voter| quick.contains(voter))
     }
 
-    /// Whether `node` answers, and knows of no slow write. One of an earlier release refuses, and knows of none.
+    /// Whether `node` says that it votes in time. One of an earlier release refuses, and its disk is taken to be like this one.
     async fn has_quick_disk(&self, node: NodeId) -> bool {
         if node == self.me() {
-            return !self.hung_disk.was_slow();
+            return self.votes_in_time();
         }
         let (asker, ask) = (&self.asker, Ask::SlowDisk(()));
         let asked = asker.answer_or_refusal(node, META.0, ask, limits::ASK_MIN);
-        matches!(asked.await, Ok(Say::SlowDisk(false) | Say::Refused(_)))
+        match asked.await {
+            Ok(Say::SlowDisk(is_slow)) => !is_slow,
+            Ok(Say::Refused(_)) => self.votes_in_time(),
+            _ => false,
+        }
     }
 
     /// Notes who has won the last move's election. A move for which none begins in time counts for nothing.

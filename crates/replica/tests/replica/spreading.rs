@@ -1,6 +1,6 @@
 //! Leaderships are spread with few elections, and only a replica that has lost one is passed over.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering, time::Duration};
 
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
@@ -365,13 +365,17 @@ async fn a_replica_that_loses_a_long_election_is_passed_over() {
 async fn a_busy_cluster_keeps_its_leaders_while_its_disks_are_too_slow_for_an_election() {
     for seed in cluster::seeds(184..187) {
         // After the restart meta is due to move among two shards, and a shard among three.
-        for (shards, restarted) in [(2, 0), (3, 1)] {
+        for (shards, restarted, are_hidden) in [(2, 0, false), (3, 1, false), (3, 1, true)] {
             let mut cluster = Cluster::new(3, seed);
             cluster.shards = shards;
             cluster.start_all().await;
             cluster.served(0).await;
             sleep(NO_PAUSE).await;
-            let (other, case) = ((restarted + 1) % 3, format!("seed {seed}, {shards}"));
+            if are_hidden {
+                cluster.net.offers.hide_disks();
+            }
+            let other = (restarted + 1) % 3;
+            let case = format!("seed {seed}, {shards}, {are_hidden}");
             let leaving = cluster.replica(restarted);
             leaving.hand_over(Duration::from_secs(3)).await;
             cluster.stop(restarted).await;
@@ -506,6 +510,44 @@ async fn leaderships_are_spread_among_replicas_that_refuse_the_question_about_th
         let after = cluster.leaders(0).await;
         assert!(is_spread(&cluster, &after), "seed {seed}: {after:?}");
         assert!(cluster.net.offers.hidden() > 0, "seed {seed}");
+        end(cluster).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_move_counts_on_the_vote_of_an_old_copy() {
+    for seed in cluster::seeds(196..199) {
+        let mut cluster = three_shards(seed).await;
+        cluster.stop(2).await;
+        let copy = cluster.places[2].disk.copy();
+        cluster.start(2).await;
+        cluster.served(2).await;
+        cluster.stop(2).await;
+        cluster.places[2].disk = copy;
+        cluster.start(2).await;
+        // A replica whose clock is wrong leaves its shards to the other, once they are published to.
+        let ahead_ms = &cluster.places[1].ahead_ms;
+        sleep(NO_PAUSE).await;
+        ahead_ms.store(3_600_000, Ordering::Relaxed);
+        assert!(cluster.stores(0).await, "seed {seed}");
+        sleep(NO_PAUSE).await;
+        assert!(cluster.stores(0).await, "seed {seed}");
+        let shards = cluster.leaders(0).await.split_off(1);
+        let name = &cluster.places[0].name;
+        assert!(
+            shards.iter().all(|it| it.0 == *name),
+            "seed {seed}: {shards:?}"
+        );
+        cluster.places[0].hang.delay_syncs(NO_ELECTION_MS);
+        publishing_until(&cluster, 0, sleep(Duration::from_secs(10))).await;
+        let before = cluster.leaders(0).await;
+        ahead_ms.store(0, Ordering::Relaxed);
+        publishing_until(&cluster, 0, sleep(Duration::from_secs(60))).await;
+        assert_eq!(cluster.leaders(0).await, before, "seed {seed}");
+        delay_all_syncs(&cluster, 0);
+        sleep(2 * NO_PAUSE).await;
+        let shards = cluster.leaders(0).await.split_off(1);
+        assert!(shards.iter().any(|it| it.0 != *name), "seed {seed}");
         end(cluster).await;
     }
 }
