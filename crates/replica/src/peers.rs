@@ -49,8 +49,8 @@ pub trait Peers: Debug + Send + Sync + 'static {
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Bytes, PeerError>>;
 
-    /// Opens a two-way stream; what `up` yields is sent, until it ends or the returned stream is dropped. A stream
-    /// that falls silent ends within the transport's keep-alive.
+    /// Opens a two-way stream; what `up` yields is sent, until it ends or the returned stream is dropped. `up` is
+    /// dropped then, also where the other side reads nothing. A stream that falls silent ends within the transport's keep-alive.
     ///
     /// # Errors
     /// [`PeerError`]

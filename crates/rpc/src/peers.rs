@@ -8,7 +8,7 @@ use std::{
     collections::BTreeMap,
     fmt,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError, Weak},
     task::{Context, Poll},
     time::Duration,
 };
@@ -145,10 +145,33 @@ async fn ask(link: Arc<Link>, question: Bytes, deadline: Duration) -> Result<Byt
     }
 }
 
-/// What is sent, until the other direction is dropped.
+/// What is sent, until its [`UpsOwner`] is dropped.
 struct Ups {
-    messages: BoxStream<'static, Bytes>,
+    messages: Weak<Mutex<BoxStream<'static, Bytes>>>,
     dropped: oneshot::Receiver<()>,
+}
+
+/// Dropping it drops the messages at once. hyper keeps [`Ups`] unpolled while the other side reads nothing, and what makes the
+/// messages may hold a lock of Raft.
+struct UpsOwner {
+    _messages: Arc<Mutex<BoxStream<'static, Bytes>>>,
+    _waking: oneshot::Sender<()>,
+}
+
+impl Ups {
+    fn new(messages: BoxStream<'static, Bytes>) -> (Self, UpsOwner) {
+        let messages = Arc::new(Mutex::new(messages));
+        let (waking, dropped) = oneshot::channel();
+        let ups = Self {
+            messages: Arc::downgrade(&messages),
+            dropped,
+        };
+        let owner = UpsOwner {
+            _messages: messages,
+            _waking: waking,
+        };
+        (ups, owner)
+    }
 }
 
 impl futures_util::Stream for Ups {
@@ -158,7 +181,11 @@ impl futures_util::Stream for Ups {
         if self.dropped.poll_unpin(context).is_ready() {
             return Poll::Ready(None);
         }
-        let next = self.messages.poll_next_unpin(context);
+        let Some(messages) = self.messages.upgrade() else {
+            return Poll::Ready(None);
+        };
+        let mut messages = messages.lock().unwrap_or_else(PoisonError::into_inner);
+        let next = messages.poll_next_unpin(context);
         next.map(|message| message.map(|message| Message { message }))
     }
 }
@@ -171,11 +198,7 @@ async fn open(
     let (requests, used) = link.up().await?;
     let mut client = client(requests.clone());
     // HTTP/2 keeps a stream as long as one direction is held; this ends the one up with the one down.
-    let (held, dropped) = oneshot::channel();
-    let up = Ups {
-        messages: up,
-        dropped,
-    };
+    let (up, owner) = Ups::new(up);
     let opened = match lane {
         Lane::Append => client.append(up).await,
         Lane::Submit => client.submit(up).await,
@@ -188,7 +211,7 @@ async fn open(
     let downs = Downs {
         messages,
         requests,
-        _held: held,
+        _up: owner,
         _used: used,
     };
     Ok(stream::unfold(Some(downs), next_down).boxed())
@@ -198,7 +221,7 @@ async fn open(
 struct Downs {
     messages: Streaming<Message>,
     requests: Requests,
-    _held: oneshot::Sender<()>,
+    _up: UpsOwner,
     _used: Use,
 }
 

@@ -23,7 +23,7 @@ use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,
 };
-use tokio_stream::wrappers::UnboundedReceiverStream;
+use tokio_stream::wrappers::{ReceiverStream, UnboundedReceiverStream};
 
 use super::*;
 use crate::{GrpcPeers, PeerConfig, PeerServer};
@@ -44,6 +44,7 @@ impl Drop for Running {
     }
 }
 
+/// A question that is not answered, and a message behind which a stream is not read.
 const SILENCE: &[u8] = b"say nothing";
 
 impl Answering for Echo {
@@ -62,7 +63,12 @@ impl Answering for Echo {
         let first = Bytes::from(format!("{lane:?}"));
         let heard = up.filter_map(move |up| {
             let _counted = &running;
-            std::future::ready(up.ok())
+            async move {
+                if up.as_ref().is_ok_and(|up| up == SILENCE) {
+                    std::future::pending::<()>().await;
+                }
+                up.ok()
+            }
         });
         stream::iter([first]).chain(heard).boxed()
     }
@@ -297,6 +303,27 @@ async fn a_dropped_stream_ends_the_work_behind_it() {
         replica.running.load(Ordering::SeqCst) == 0
     })
     .await;
+    replica.stop().await;
+}
+
+/// What makes the messages may hold a lock of Raft, or the file of a snapshot.
+#[tokio::test]
+async fn a_dropped_stream_lets_go_of_its_messages_while_the_other_side_reads_none() {
+    let replica = Replica::start().await;
+    let (peers, address) = (peers(None), replica.address());
+    let large = Bytes::from(vec![7; 2 * crate::limits::PEER_WINDOW_BYTES as usize]);
+    for lane in [Lane::Append, Lane::Submit, Lane::Snapshot] {
+        let (ups, waiting) = mpsc::channel(3);
+        // The second fills the window, and the third waits for it.
+        for message in [Bytes::from_static(SILENCE), large.clone(), large.clone()] {
+            ups.try_send(message).expect("room");
+        }
+        let opening = peers.open(&address, lane, ReceiverStream::new(waiting).boxed());
+        let down = within("opening", opening).await.expect("opened");
+        until("all are taken", || ups.capacity() == 3).await;
+        drop(down);
+        within("the end up", ups.closed()).await;
+    }
     replica.stop().await;
 }
 
