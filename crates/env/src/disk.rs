@@ -163,6 +163,13 @@ pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), StorageFull | QuotaExceeded)
 }
 
+/// Whether an error is `EIO`: a bad sector, or storage that is away for a while.
+#[must_use]
+pub fn is_device_error(error: &io::Error) -> bool {
+    // The kind outlasts copying and wrapping, which the number does not. It has no stable name.
+    error.kind() == io::Error::from(rustix::io::Errno::IO).kind()
+}
+
 /// How full a file system is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {

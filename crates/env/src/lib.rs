@@ -25,7 +25,7 @@ pub use descriptors::{
     descriptors_max, is_out_of_descriptors, keep_descriptors_back, naming_the_limit,
     raise_descriptors_max,
 };
-pub use disk::{Disk, DiskFile, DiskLock, Space, is_full};
+pub use disk::{Disk, DiskFile, DiskLock, Space, is_device_error, is_full};
 pub use gate::{Gate, Gated, behind, passed};
 pub use joined_writes::JoinedWrites;
 pub use memory_disk::MemoryDisk;

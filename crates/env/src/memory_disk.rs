@@ -52,6 +52,8 @@ struct State {
     hides_space: bool,
     /// Files held by a lock, by number.
     locked: BTreeSet<u64>,
+    /// Bytes that cannot be read, by the number of their file and their place in it.
+    unreadable: BTreeSet<(u64, u64)>,
     /// Counts power cuts: what was opened in an earlier one is dead.
     generation: u64,
     operations: u64,
@@ -82,6 +84,7 @@ impl State {
             rules_out_quota: false,
             hides_space: false,
             locked: BTreeSet::new(),
+            unreadable: BTreeSet::new(),
             generation: 0,
             operations: 0,
             uncached: 0,
@@ -323,6 +326,18 @@ impl MemoryDisk {
     /// `NotFound`
     pub fn truncate_file(&self, path: &Path, length: u64) -> io::Result<()> {
         self.state().file(path)?.content().cut(length);
+        Ok(())
+    }
+
+    /// Damages a file that is there, as a bad sector does: each read of the byte at `offset` fails with an I/O error. A
+    /// [copy](Self::copy) can be read.
+    ///
+    /// # Errors
+    /// `NotFound`
+    pub fn make_unreadable(&self, path: &Path, offset: u64) -> io::Result<()> {
+        let mut state = self.state();
+        let file = state.file(path)?.number;
+        state.unreadable.insert((file, offset));
         Ok(())
     }
 

@@ -14,6 +14,7 @@ mod tests;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt, io,
+    ops::RangeInclusive,
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex, MutexGuard,
@@ -22,7 +23,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use halley_env::{Disk, is_full, is_out_of_descriptors};
+use halley_env::{Disk, is_device_error, is_full, is_out_of_descriptors};
 
 use self::{beside::Beside, layout::Unread};
 pub use self::{file::SnapshotFile, writer::SnapshotWriter};
@@ -74,11 +75,25 @@ impl Name {
 
 impl Snapshots {
     /// Opens (and creates) `directory`: removes what was left half written, checks every snapshot whole, and
-    /// sets damaged ones aside under another name, never deleting them.
+    /// sets damaged ones aside under another name, never deleting them. One that [the device fails to read](is_device_error)
+    /// is set aside only where a newer one is whole, since that error may pass.
     ///
     /// # Errors
     /// What the operating system says.
     pub fn open(disk: Arc<dyn Disk>, directory: PathBuf) -> io::Result<Self> {
+        Self::open_beside_log(disk, directory, |_, _| false)
+    }
+
+    /// As [`Self::open`]. One that the device fails to read is also set aside where the `log_holds` all entries of its group from
+    /// the newest whole snapshot up to it.
+    ///
+    /// # Errors
+    /// What the operating system says.
+    pub fn open_beside_log(
+        disk: Arc<dyn Disk>,
+        directory: PathBuf,
+        log_holds: impl Fn(GroupId, RangeInclusive<u64>) -> bool,
+    ) -> io::Result<Self> {
         disk.create_dir(&directory)?;
         disk.sync_dir(self::directory(&directory))?;
         let opened = Self {
@@ -90,6 +105,7 @@ impl Snapshots {
             noting: None,
         };
         let names: BTreeSet<PathBuf> = opened.disk.list(&opened.directory)?.into_iter().collect();
+        let mut unread = Vec::new();
         for name in names.iter().filter_map(|name| name.to_str()) {
             let path = opened.directory.join(name);
             if name.ends_with(".tmp") {
@@ -103,9 +119,24 @@ impl Snapshots {
                         kept.entry(group).or_default().insert(index, file);
                     }
                     Err(Unread::Damaged(reason)) => opened.set_aside(&names, name, &reason)?,
+                    Err(Unread::Io(error)) if is_device_error(&error) => {
+                        unread.push((name, Name(group, index), error));
+                    }
                     Err(Unread::Io(error)) => return Err(error),
                 }
             }
+        }
+        let is_needed = |&Name(group, index): &Name| {
+            let lacking = opened.newest(group).map_or(0, |whole| whole.index + 1)..=index;
+            !lacking.is_empty() && !log_holds(group, lacking)
+        };
+        // The newest first: it is the one to name.
+        if let Some(needed) = unread.iter().rposition(|(_, name, _)| is_needed(name)) {
+            let (.., error) = unread.swap_remove(needed);
+            return Err(error);
+        }
+        for (name, _, error) in unread {
+            opened.set_aside(&names, name, &error.to_string())?;
         }
         opened.disk.sync_dir(&opened.directory)?;
         let groups: Vec<GroupId> = opened.state().kept.keys().copied().collect();

@@ -33,7 +33,14 @@ impl Opened {
 
 impl DiskFile for Opened {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        let _state = self.state()?;
+        let state = self.state()?;
+        let (file, end) = (
+            self.inode.number,
+            offset.saturating_add(buffer.len() as u64),
+        );
+        if (state.unreadable.range((file, offset)..(file, end)).next()).is_some() {
+            return Err(rustix::io::Errno::IO.into());
+        }
         if self.inode.content().written().read(buffer, offset) {
             Ok(())
         } else {

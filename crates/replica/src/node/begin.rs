@@ -5,6 +5,7 @@
 
 use std::{
     io,
+    ops::RangeInclusive,
     path::{Path, PathBuf},
     sync::{Arc, atomic::Ordering},
 };
@@ -152,7 +153,12 @@ fn try_open(
     identity.save(disk.as_ref(), directory)?;
     let open_both = || {
         let wal = open_log(config, env, disk, fatal, log)?;
-        let snapshots = Snapshots::open(Arc::clone(disk), directory.join("snapshots"));
+        let log_holds = |group, entries: RangeInclusive<u64>| {
+            let state = wal.state(group);
+            state.first <= *entries.start() && *entries.end() < state.next
+        };
+        let snapshots =
+            Snapshots::open_beside_log(Arc::clone(disk), directory.join("snapshots"), log_holds);
         Ok((wal, snapshots.map_err(OpenError::Io)?))
     };
     let opened = if config.catalogue {

@@ -65,20 +65,32 @@ async fn snapshots_come_as_often_later_as_at_first() {
     cluster.assert_nobody_ended();
 }
 
+/// A lone replica that has stopped after so many snapshots, and the offset of its last event.
+async fn stopped_after(snapshots: usize) -> (Cluster, u64) {
+    let mut cluster = small_state(1);
+    cluster.start(0).await;
+    cluster.served(0).await;
+    let (newest, _) = publish_until(&cluster, snapshots).await;
+    // Whatever is purged behind the newest one is purged by now.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    cluster.stop(0).await;
+    (cluster, newest)
+}
+
+type Damage = fn(&MemoryDisk, &Path, u64) -> std::io::Result<()>;
+
 #[tokio::test(start_paused = true)]
 async fn a_damaged_newest_snapshot_costs_a_lone_replica_nothing() {
-    for snapshots in [1, 2, 5] {
-        let mut cluster = small_state(1);
-        cluster.start(0).await;
-        cluster.served(0).await;
-        let (newest, _) = publish_until(&cluster, snapshots).await;
-        // Whatever is purged behind the newest one is purged by now.
-        tokio::time::sleep(Duration::from_secs(2)).await;
-        cluster.stop(0).await;
+    let damages: [Damage; 2] = [MemoryDisk::flip_bit, MemoryDisk::make_unreadable];
+    for (snapshots, damage) in [1, 2, 5]
+        .into_iter()
+        .flat_map(|it| damages.map(|damage| (it, damage)))
+    {
+        let (mut cluster, newest) = stopped_after(snapshots).await;
         let kept = cluster.snapshots(0);
         assert_eq!(kept.len(), snapshots.min(2), "{kept:?}");
         let (disk, last) = (&cluster.places[0].disk, kept.last().expect("one"));
-        disk.flip_bit(last, 4_001).expect("it is there");
+        damage(disk, last, 4_001).expect("it is there");
         cluster.start(0).await;
         cluster.served(0).await;
         let files = disk_files(&cluster);
@@ -93,6 +105,31 @@ async fn a_damaged_newest_snapshot_costs_a_lone_replica_nothing() {
         assert_eq!(cluster.publish(0, EVENT_BYTES).await, newest + 1);
         cluster.assert_nobody_ended();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_error_sets_nothing_aside_that_a_replica_needs() {
+    let (mut cluster, newest) = stopped_after(5).await;
+    let kept = cluster.snapshots(0);
+    for snapshot in &kept {
+        let made = cluster.places[0].disk.make_unreadable(snapshot, 0);
+        made.expect("it is there");
+    }
+    let error = cluster.try_start(0).await.expect_err("it needs one");
+    assert!(error.to_string().contains("os error 5"), "{error}");
+    assert_eq!(cluster.snapshots(0), kept);
+    // The error passes for the newer one.
+    let place = &mut cluster.places[0];
+    place.disk = place.disk.copy();
+    place
+        .disk
+        .make_unreadable(&kept[0], 0)
+        .expect("it is there");
+    cluster.start(0).await;
+    cluster.served(0).await;
+    assert_eq!(cluster.snapshots(0), kept[1..]);
+    assert_eq!(cluster.publish(0, EVENT_BYTES).await, newest + 1);
+    cluster.assert_nobody_ended();
 }
 
 fn disk_files(cluster: &Cluster) -> Vec<String> {

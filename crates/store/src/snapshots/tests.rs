@@ -200,6 +200,87 @@ fn every_cut_off_tail_is_found_and_nothing_damaged_is_ever_lost() {
     assert_eq!(open(&disk).expect("opens").damaged().len(), 150);
 }
 
+/// A disk with the snapshots 9 and 10, their paths, and the length of the shorter one.
+fn two_snapshots() -> (Arc<MemoryDisk>, [PathBuf; 2], u64) {
+    let disk = MemoryDisk::new();
+    let snapshots = open(&disk).expect("opens");
+    let paths = [9, 10].map(|index| {
+        put(&snapshots, index, 90).expect("writes");
+        snapshots.path(GROUP, index)
+    });
+    let length = disk.files().iter().map(|(_, length)| *length).min();
+    (disk, paths, length.expect("two files"))
+}
+
+#[test]
+fn a_bad_sector_in_the_older_one_sets_it_aside() {
+    let (prepared, [older, _], length) = two_snapshots();
+    for offset in 0..length {
+        let disk = prepared.copy();
+        disk.make_unreadable(&older, offset).expect("is there");
+        for _ in 0..2 {
+            let found = open(&disk).expect("opens");
+            assert_whole(&found.newest(GROUP).expect("the newer one"), 90);
+            assert_eq!(found.older(GROUP), None);
+            assert_eq!(found.damaged(), [older.with_extension("snapshot.damaged")]);
+        }
+    }
+}
+
+#[test]
+fn one_that_is_needed_is_not_set_aside_for_an_error_that_may_pass() {
+    let (prepared, [older, newer], _) = two_snapshots();
+    let other = open(&prepared).expect("opens");
+    let other = other.create(GroupId(4), 11, Bytes::new()).expect("begins");
+    other.finish().expect("writes");
+    for (needed, damaged) in [(&newer, None), (&older, Some(&newer))] {
+        let disk = prepared.copy();
+        disk.make_unreadable(needed, 0).expect("is there");
+        if let Some(damaged) = damaged {
+            disk.flip_bit(damaged, 0).expect("is there");
+        }
+        open(&disk).expect_err("it cannot be read");
+        let found = open(&disk.copy()).expect("opens");
+        let newest = found.newest(GROUP).expect("the one that was needed");
+        assert_eq!(found.path(GROUP, newest.index), *needed);
+    }
+}
+
+#[test]
+fn the_log_is_asked_for_all_that_the_whole_ones_lack() {
+    let (prepared, [older, newer], _) = two_snapshots();
+    for (unreadable, first, newest) in [(&[&newer][..], 10, Some(9)), (&[&older, &newer], 0, None)]
+    {
+        let disk = prepared.copy();
+        for path in unreadable {
+            disk.make_unreadable(path, 0).expect("is there");
+        }
+        let open = |log: RangeInclusive<u64>| {
+            let holds = |group, it: RangeInclusive<u64>| {
+                group == GROUP && log.contains(it.start()) && log.contains(it.end())
+            };
+            Snapshots::open_beside_log(Arc::clone(&disk) as Arc<dyn Disk>, place(), holds)
+        };
+        for too_short in [first + 1..=20, 0..=9] {
+            open(too_short).expect_err("it is needed");
+            assert_eq!(names(&disk), names(&prepared));
+        }
+        let found = open(first..=10).expect("opens");
+        assert_eq!(found.newest(GROUP).map(|file| file.index), newest);
+        assert_eq!(found.damaged().len(), unreadable.len());
+    }
+}
+
+#[test]
+fn none_is_set_aside_for_want_of_a_descriptor() {
+    let (disk, _, _) = two_snapshots();
+    disk.leave_descriptors(1);
+    let error = open(&disk).expect_err("two are needed");
+    assert!(is_out_of_descriptors(&error), "{error}");
+    disk.leave_descriptors(3);
+    assert_eq!(open(&disk).expect("opens").older(GROUP), Some(9));
+}
+
 #[test]
 fn damage_done_later_is_found_when_read() {
     let disk = MemoryDisk::new();

@@ -165,6 +165,13 @@ impl Cluster {
     }
 
     pub(crate) async fn start(&mut self, index: usize) {
+        self.try_start(index).await.expect("it starts");
+    }
+
+    pub(crate) async fn try_start(
+        &mut self,
+        index: usize,
+    ) -> Result<(), halley_replica::StartError> {
         let peers = self.members.iter().map(|name| format!("{name}:7400"));
         let address = self.address(index);
         let place = &mut self.places[index];
@@ -208,9 +215,10 @@ impl Cluster {
             ..env(seed)
         };
         let started = Replica::start(config, env, disk, Arc::new(cable), fatal);
-        let replica = started.await.expect("it starts");
+        let replica = started.await?;
         self.net.plug(&address, replica.answering());
         place.replica = Some(replica);
+        Ok(())
     }
 
     /// Starts all at once.
