@@ -1,17 +1,14 @@
 //! Sends a snapshot to a follower, on a stream of its own.
 
-use std::{
-    io,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
 };
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
 use halley_env::Spawn;
-use halley_store::SnapshotFile;
+use halley_store::{GroupId, SnapshotFile};
 
 use super::Link;
 use crate::{
@@ -38,7 +35,7 @@ impl Link {
         let first = stream::iter([message::encode(&head)]);
         let taken = Arc::new(AtomicU64::new(0));
         let counted = Arc::clone(&taken);
-        let pieces = pieces(file, Arc::clone(&self.spawn));
+        let pieces = pieces(self.group, file, Arc::clone(&self.spawn));
         let pieces = pieces.inspect(move |_| _ = counted.fetch_add(1, Ordering::Relaxed));
         let mut down = self
             .open(Lane::Snapshot, first.chain(pieces).boxed())
@@ -64,8 +61,12 @@ impl Link {
 }
 
 /// A snapshot's content piece by piece, an empty one at its end: who receives it can tell it from a link that broke.
-fn pieces(file: SnapshotFile, spawn: Arc<dyn Spawn>) -> impl Stream<Item = Bytes> + Send {
-    stream::unfold(Some((file, spawn, 0_u64)), async |state| {
+fn pieces(
+    group: GroupId,
+    file: SnapshotFile,
+    spawn: Arc<dyn Spawn>,
+) -> impl Stream<Item = Bytes> + Send {
+    stream::unfold(Some((file, spawn, 0_u64)), move |state| async move {
         let (file, spawn, at) = state?;
         let reading = file.clone();
         let read = away(spawn.as_ref(), move || {
@@ -73,13 +74,11 @@ fn pieces(file: SnapshotFile, spawn: Arc<dyn Spawn>) -> impl Stream<Item = Bytes
         })
         .await;
         // A file that cannot be read ends the stream without its end: the peer refuses it.
-        let piece: Bytes = read.inspect_err(broken).ok()?;
+        let piece: Bytes = read.inspect_err(|error| {
+ tracing::error!(%error, group = group.0, index = file.index, "a snapshot cannot be read");
+}).ok()?;
         let next = at + u64::try_from(piece.len()).expect("a length fits");
         let rest = (!piece.is_empty()).then_some((file, spawn, next));
         Some((piece, rest))
     })
-}
-
-fn broken(error: &io::Error) {
-    tracing::error!(%error, "a snapshot cannot be read");
 }
