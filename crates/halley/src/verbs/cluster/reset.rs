@@ -9,7 +9,7 @@ use std::{
 };
 
 use halley_env::{Disk, DiskLock, SystemDisk};
-use halley_store::{OpenError, Wal};
+use halley_store::Wal;
 
 use crate::exit::Failure;
 
@@ -24,7 +24,7 @@ const LOG: &str = "log";
 ///
 /// # Errors
 /// `Usage` when this is no node's data directory, `Refused` while the node runs or when its log has had
-/// entries (unless `even_with_data`), `Internal` when the disk fails.
+/// entries or cannot be read (unless `even_with_data`), `Internal` when the disk fails.
 pub(super) fn reset(data: &Path, even_with_data: bool) -> Result<PathBuf, Failure> {
     let disk = SystemDisk;
     let shown = data.display();
@@ -40,12 +40,12 @@ pub(super) fn reset(data: &Path, even_with_data: bool) -> Result<PathBuf, Failur
     // A node leaves the file behind: without it none runs.
     let _held = is_there(LOCK).then(|| lock(&disk, data)).transpose()?;
     let node = data.join(NODE);
-    if !even_with_data && has_data(&disk, &node.join(LOG)).map_err(|error| failed(data, &error))? {
+    if !even_with_data && let Some(reason) = reason_to_keep(&disk, &node.join(LOG)) {
         return Err(Failure::Refused {
             code: "has_data".into(),
             detail: format!(
-                "the log in {} has had entries, or cannot be read: this node may be a member of a cluster that \
-                 needs it; --even-with-data sets it aside all the same",
+                "the log in {} {reason}: this node may be a member of a cluster that needs it; \
+                 --even-with-data sets it aside all the same",
                 node.join(LOG).display()
             ),
         });
@@ -68,12 +68,11 @@ fn lock(disk: &SystemDisk, data: &Path) -> Result<Box<dyn DiskLock>, Failure> {
     })
 }
 
-/// Whether the log has or had entries beside a first one, which a founder writes by itself. A log that cannot be read counts as if it had.
-fn has_data(disk: &SystemDisk, log: &Path) -> io::Result<bool> {
+/// That the log has or had entries beside a first one, which a founder writes by itself, or that it cannot be read.
+fn reason_to_keep(disk: &SystemDisk, log: &Path) -> Option<String> {
     match Wal::had_entries_from(disk, log, 1) {
-        Ok(had_entries) => Ok(had_entries),
-        Err(OpenError::Corrupt { .. }) => Ok(true),
-        Err(OpenError::Io(error)) => Err(error),
+        Ok(had_entries) => had_entries.then(|| "has had entries".into()),
+        Err(error) => Some(format!("cannot be read ({error})")),
     }
 }
 
@@ -210,6 +209,15 @@ mod tests {
         let first = &SystemDisk.list(&log).expect("lists")[0];
         fs::write(log.join(first), "no segment").expect("writes");
         assert_eq!(reset(&data.0, false).expect_err("damaged").code(), 1);
+        // Reading a directory fails, as reading a bad sector does.
+        fs::remove_file(log.join(first)).expect("removes");
+        fs::create_dir(log.join(first)).expect("creates");
+        let refused = reset(&data.0, false).expect_err("unreadable");
+        assert_eq!(refused.code(), 1, "{refused}");
+        for part in [&*first.to_string_lossy(), "os error", "--even-with-data"] {
+            assert!(refused.to_string().contains(part), "{refused}");
+        }
+        reset(&data.0, true).expect("it was said");
     }
 
     #[tokio::test]
