@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use halley_env::Clock;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::Streaming;
+use tonic::{CancellationHandle, Request, Streaming};
 
 use super::silence::Silence;
 use crate::{
@@ -15,10 +15,12 @@ use crate::{
     proto::v1,
 };
 
-/// An open stream; dropping it ends the call.
+/// An open stream; dropping it cancels the call.
 pub(super) struct Link {
     pub(super) route: Route,
     listener: Listener,
+    /// Dropped before `up`, whose end would tell the node that every answer has come.
+    cancelling: Cancelling,
     /// Bounded by the window of whoever sends.
     up: mpsc::UnboundedSender<v1::PublishRequest>,
     down: Streaming<v1::PublishStreamResponse>,
@@ -28,6 +30,17 @@ pub(super) struct Link {
     /// The node has ended the stream with a refusal. It does so once it has answered all that it took, and reads nothing
     /// behind what it refuses: whatever has no answer was not stored over this link.
     pub(super) is_refused: bool,
+}
+
+/// Cancels a call when it is dropped. Otherwise all that waits for the node to read would still be sent.
+struct Cancelling(Option<CancellationHandle>);
+
+impl Drop for Cancelling {
+    fn drop(&mut self) {
+        if let Some(call) = self.0.take() {
+            call.cancel();
+        }
+    }
 }
 
 impl Link {
@@ -44,9 +57,9 @@ impl Link {
             listener,
             ..
         } = stubs;
-        let opened = broker
-            .publish_stream(UnboundedReceiverStream::new(requests))
-            .await;
+        let mut request = Request::new(UnboundedReceiverStream::new(requests));
+        let cancelling = Cancelling(Some(request.cancellation_handle()));
+        let opened = broker.publish_stream(request).await;
         let down = opened
             .map_err(|status| listener.error_of(&status))?
             .into_inner();
@@ -54,6 +67,7 @@ impl Link {
         Ok(Self {
             route,
             listener,
+            cancelling,
             up,
             down,
             silence: Silence::new(connection, clock),
@@ -70,9 +84,15 @@ impl Link {
 
     /// Ends the stream in order, everything being answered: its node lets it be forgotten early.
     pub(super) async fn end(self) {
-        let Self { up, mut down, .. } = self;
+        let Self {
+            cancelling,
+            up,
+            mut down,
+            ..
+        } = self;
         drop(up);
         while let Ok(Some(_)) = down.message().await {}
+        drop(cancelling);
     }
 
     /// The next answer. Where one is owed, the node may be silent for `patience`. Cancel-safe.

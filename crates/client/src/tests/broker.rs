@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream, stream::BoxStream};
-use tokio::net::TcpListener;
+use tokio::{net::TcpListener, sync::watch};
 use tonic::{Code, Request, Response, Status, Streaming, transport::Server};
 use tonic_types::{ErrorDetails, StatusExt};
 
@@ -50,6 +50,8 @@ struct State {
     full_of: Option<&'static str>,
     /// Kept back, with its producer.
     held: Vec<(String, v1::PublishRequest)>,
+    /// Nothing is read behind a publish that is kept back.
+    stops_reading: watch::Sender<bool>,
     /// Each stream of publishes has a clone.
     streams: Arc<()>,
 }
@@ -149,6 +151,11 @@ impl Broker {
         self.state().held.len()
     }
 
+    /// Reads nothing behind a publish that is kept back, or reads on.
+    pub(super) fn stop_reading(&self, stops: bool) {
+        self.state().stops_reading.send_replace(stops);
+    }
+
     /// Carries out what was kept back, as a shard would: no number is put behind a later one of its producer.
     pub(super) fn release(&self) {
         let held = std::mem::take(&mut self.state().held);
@@ -169,8 +176,10 @@ impl Broker {
         mut request: v1::PublishRequest,
         requests: &mut Streaming<v1::PublishRequest>,
     ) {
+        let mut stops = self.state().stops_reading.subscribe();
         loop {
             self.state().held.push((producer.to_owned(), request));
+            stops.wait_for(|stops| !stops).await.expect("it is there");
             match requests.message().await {
                 Ok(Some(next)) => request = next,
                 _ => return,

@@ -89,6 +89,32 @@ async fn what_a_stalled_link_holds_does_not_come_behind_what_followed() {
     within("the end", stream.finish()).await;
 }
 
+/// As where a quota holds the stream back: what was given up would use it up, beside the next link.
+#[tokio::test]
+async fn what_a_stalled_link_has_not_sent_is_dropped_with_it() {
+    const WINDOW_BYTES: u32 = 256 * 1024;
+    let server = tonic::transport::Server::builder().initial_stream_window_size(WINDOW_BYTES);
+    let (broker, address) = Broker::serve(&[Held], server).await;
+    broker.stop_reading(true);
+    let clock = HeldClock::new();
+    let stream = client_at(&clock, &[address]).publish_stream();
+    let data = "0".repeat(WINDOW_BYTES as usize);
+    let mut given_up = Vec::new();
+    for _ in 0..16 {
+        given_up.push(send(&stream, &data).await);
+    }
+    until("the node to hold one", || broker.held() == 1).await;
+    for receipt in given_up {
+        assert_eq!(in_time(&clock, code(receipt)).await, "unknown_outcome");
+    }
+    broker.stop_reading(false);
+    until("the end of the link", || broker.streams() == 0).await;
+    // The one that was read, one in the window, and two in the client's connection.
+    assert!(broker.held() <= 4, "{}", broker.held());
+    assert_eq!(code(send(&stream, "1").await).await, "ok");
+    within("the end", stream.finish()).await;
+}
+
 #[tokio::test]
 async fn what_is_refused_after_it_may_have_been_stored_is_of_unknown_outcome() {
     let mut fates = vec![Lost];
