@@ -141,6 +141,8 @@ impl Publishing {
             return;
         }
         if let Some(producer) = self.producer.take() {
+            // tonic tells a cancellation as an orderly end. hyper then drops this stream before it polls it again.
+            tokio::task::yield_now().await;
             let sent = mem::take(&mut self.sent);
             let publisher = &self.broker.publisher;
             let ending = publisher.end_stream(producer, sent, limits::STREAM_END_WITHIN);

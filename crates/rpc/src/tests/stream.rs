@@ -210,6 +210,31 @@ async fn a_stream_is_forgotten_early_only_if_its_client_ended_it() {
     node.stop().await;
 }
 
+/// A cancelled call may read as one that was closed. hyper drops its answers before it polls them again, as this test does.
+#[tokio::test]
+async fn a_stream_is_not_forgotten_early_where_its_end_was_a_cancellation() {
+    let node = Node::start().await;
+    let publisher = Publisher::new(node.log.clone(), Env::system());
+    let (hub, config) = (node.hub.clone(), GrpcConfig::default());
+    let routes = crate::broker_service(hub, publisher, config, Env::system());
+    let mut client = BrokerClient::new(routes);
+    let (requests, waiting) = tokio::sync::mpsc::unbounded_channel();
+    let waiting = tokio_stream::wrappers::UnboundedReceiverStream::new(waiting);
+    requests.send(first(numbered("/a", 1))).expect("it is read");
+    let opened = within("a stream", client.publish_stream(waiting)).await;
+    let mut answers = opened.expect("opened").into_inner();
+    let answer = within("an answer", answers.message()).await;
+    assert_eq!(text(&answer.expect("an answer").expect("one")), "1: /a 1");
+    drop(requests);
+    let _unread = futures_util::future::poll_immediate(answers.message()).await;
+    drop(answers);
+    // Applied behind whatever the stream has submitted.
+    share(&node, Shares::default()).await;
+    let shards = node.log.remembered().into_iter();
+    assert_eq!(shards.map(|shard| shard.streams).sum::<u64>(), 1);
+    node.stop().await;
+}
+
 async fn share(node: &Node, shares: Shares) {
     for shard in [0, 1].map(ShardId::new) {
         let command = codec::encode_command(&Command::Share { shares });
