@@ -5,7 +5,6 @@
 
 use std::{
     io,
-    ops::RangeInclusive,
     path::{Path, PathBuf},
     sync::{Arc, atomic::Ordering},
 };
@@ -153,12 +152,7 @@ fn try_open(
     identity.save(disk.as_ref(), directory)?;
     let open_both = || {
         let wal = open_log(config, env, disk, fatal, log)?;
-        let log_holds = |group, entries: RangeInclusive<u64>| {
-            let state = wal.state(group);
-            state.first <= *entries.start() && *entries.end() < state.next
-        };
-        let snapshots =
-            Snapshots::open_beside_log(Arc::clone(disk), directory.join("snapshots"), log_holds);
+        let snapshots = open_snapshots(disk, directory.join("snapshots"), &wal);
         Ok((wal, snapshots.map_err(OpenError::Io)?))
     };
     let opened = if config.catalogue {
@@ -236,6 +230,13 @@ fn noting(catalogue: Catalogue, env: &Env) -> Noting {
         catalogue: Arc::new(catalogue),
         clock: Arc::clone(&env.clock),
     }
+}
+
+fn open_snapshots(disk: &Arc<dyn Disk>, directory: PathBuf, wal: &Wal) -> io::Result<Snapshots> {
+    Snapshots::open_beside_log(Arc::clone(disk), directory, |group, entries| {
+        let state = wal.state(group);
+        state.first <= *entries.start() && *entries.end() < state.next
+    })
 }
 
 /// A group whose log was purged beyond what its snapshots hold.

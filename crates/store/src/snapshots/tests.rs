@@ -275,7 +275,9 @@ fn the_log_is_asked_for_all_that_the_whole_ones_lack() {
 fn none_is_set_aside_for_want_of_a_descriptor() {
     let (disk, _, _) = two_snapshots();
     disk.leave_descriptors(1);
-    let error = open(&disk).expect_err("two are needed");
+    let opened =
+        Snapshots::open_beside_log(Arc::clone(&disk) as Arc<dyn Disk>, place(), |_, _| true);
+    let error = opened.expect_err("two are needed");
     assert!(is_out_of_descriptors(&error), "{error}");
     disk.leave_descriptors(3);
     assert_eq!(open(&disk).expect("opens").older(GROUP), Some(9));

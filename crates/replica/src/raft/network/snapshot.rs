@@ -73,10 +73,12 @@ fn pieces(
             reading.read(at, limits::SNAPSHOT_CHUNK_BYTES)
         })
         .await;
+        if let Err(error) = &read {
+            let (group, index) = (group.0, file.index);
+            tracing::error!(%error, group, index, "a snapshot cannot be read");
+        }
         // A file that cannot be read ends the stream without its end: the peer refuses it.
-        let piece: Bytes = read.inspect_err(|error| {
- tracing::error!(%error, group = group.0, index = file.index, "a snapshot cannot be read");
-}).ok()?;
+        let piece: Bytes = read.ok()?;
         let next = at + u64::try_from(piece.len()).expect("a length fits");
         let rest = (!piece.is_empty()).then_some((file, spawn, next));
         Some((piece, rest))
