@@ -15,7 +15,7 @@ use crate::{
     proto::v1,
 };
 
-/// An open stream; dropping it cancels the call.
+/// An open stream; dropping it cancels the call. Where the node has stopped reading, that takes effect when it reads on.
 pub(super) struct Link {
     pub(super) route: Route,
     listener: Listener,

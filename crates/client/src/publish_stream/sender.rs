@@ -15,6 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::{Order, link::Link};
 use crate::{
     ClientError, Published,
+    endpoints::Route,
     error::Harm,
     message,
     moment::{Moment, REMEMBERED},
@@ -95,12 +96,23 @@ pub(super) struct Sender {
     sequence: u64,
     unanswered: VecDeque<Unanswered>,
     link: Option<Link>,
+    leftovers: Leftovers,
     alarm: Option<Alarm>,
     /// Why there is no link, once the last one was lost or none could be opened.
     obstacle: Option<ClientError>,
     failures: u32,
     /// Since the stream began.
     tried: Tried,
+}
+
+/// Publishes that were sent over a link that is given up, and that its node may not have read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Leftovers {
+    None,
+    /// The node has just refused one. If it takes the next link too, it has seen the end of this one.
+    At(Route),
+    /// The node may stand still, and hand them on when it goes on. The shards must know the stream then.
+    Anywhere,
 }
 
 /// Rings when a publish is late, which may have its answer by then.
@@ -130,6 +142,7 @@ impl Sender {
             sequence: 0,
             unanswered: VecDeque::new(),
             link: None,
+            leftovers: Leftovers::None,
             alarm: None,
             obstacle: None,
             failures: 0,
@@ -151,7 +164,10 @@ impl Sender {
                 Woken::Late => self.late(),
             }
         }
-        if let Some(link) = self.link.take() {
+        // A link that is dropped is cancelled, and its stream remembered as long as a broken one.
+        if let Some(link) = self.link.take()
+            && self.leftovers == Leftovers::None
+        {
             tokio::select! {
                 () = link.end() => {}
                 () = self.shared.env.clock.sleep(END_WITHIN) => {}
@@ -283,6 +299,11 @@ impl Sender {
         match opened {
             Ok(mut link) => {
                 self.tried.note_success();
+                self.leftovers = match self.leftovers {
+                    Leftovers::None => Leftovers::None,
+                    Leftovers::At(same) if same == route => Leftovers::None,
+                    Leftovers::At(_) | Leftovers::Anywhere => Leftovers::Anywhere,
+                };
                 let why = self.obstacle.take().unwrap_or_else(not_in_time);
                 if self.give_up_forgotten(&why) {
                     // The owner may want nothing sent behind them.
@@ -387,9 +408,17 @@ impl Sender {
         if go_elsewhere {
             self.shared.move_on(link.route);
         }
+        let mut has_leftovers = false;
         for unanswered in &mut self.unanswered {
-            let was_on_link = std::mem::take(&mut unanswered.on_link);
-            unanswered.may_be_stored |= was_on_link && !link.is_refused;
+            let is_left = std::mem::take(&mut unanswered.on_link) && !link.is_refused;
+            unanswered.may_be_stored |= is_left;
+            has_leftovers |= is_left;
+        }
+        if has_leftovers && self.leftovers == Leftovers::None {
+            self.leftovers = match go_elsewhere {
+                true => Leftovers::Anywhere,
+                false => Leftovers::At(link.route),
+            };
         }
     }
 

@@ -54,6 +54,8 @@ struct State {
     stops_reading: watch::Sender<bool>,
     /// Each stream of publishes has a clone.
     streams: Arc<()>,
+    /// How many of them their client has ended in order.
+    closed: usize,
 }
 
 /// The broker; clones are one.
@@ -141,9 +143,19 @@ impl Broker {
         self.state().full_of = Some(what);
     }
 
+    /// How many fates are still to be met.
+    pub(super) fn fates(&self) -> usize {
+        self.state().fates.len()
+    }
+
     /// How many streams of publishes are open.
     pub(super) fn streams(&self) -> usize {
         Arc::strong_count(&self.state().streams) - 1
+    }
+
+    /// How many were ended in order: a node lets those be forgotten early.
+    pub(super) fn closed(&self) -> usize {
+        self.state().closed
     }
 
     /// How many numbered publishes are kept back.
@@ -307,7 +319,12 @@ impl broker_server::Broker for Broker {
         let state = Some((self.clone(), request.into_inner(), None::<String>, false));
         let answers = stream::unfold(state, |state| async move {
             let (broker, mut requests, mut producer, mut broken) = state?;
-            let request = requests.message().await.ok().flatten()?;
+            let Some(request) = requests.message().await.ok()? else {
+                // A cancellation reads the same, and is not polled again.
+                tokio::task::yield_now().await;
+                broker.state().closed += 1;
+                return None;
+            };
             let producer = producer
                 .get_or_insert_with(|| request.producer.clone())
                 .clone();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use halley_env::Clock as _;
 
 use super::{
-    broker::{Broker, Fate::*},
+    broker::{Broker, Fate, Fate::*},
     clock::Held as HeldClock,
     *,
 };
@@ -87,6 +87,42 @@ async fn what_a_stalled_link_holds_does_not_come_behind_what_followed() {
     let sequences: Vec<_> = numbers.iter().map(|key| key.1).collect();
     assert_eq!(sequences, ["1", "4", "5"]);
     within("the end", stream.finish()).await;
+}
+
+/// A stream whose first link meets `fate` with two publishes: whether it is closed in order once a third one is stored.
+async fn is_closed_after(fate: Fate) -> bool {
+    let (broker, address) = Broker::start(&[fate]).await;
+    let clock = HeldClock::new();
+    let stream = client_at(&clock, &[address]).publish_stream();
+    let receipts = [send(&stream, "0").await, send(&stream, "1").await];
+    if !matches!(fate, Well | Ended(_)) {
+        let is_over = || broker.held() == 2 || (broker.fates() == 0 && broker.streams() == 0);
+        until("the link to meet its fate", is_over).await;
+        clock.advance(DEADLINE);
+    }
+    for receipt in receipts {
+        code(receipt).await;
+    }
+    assert_eq!(code(send(&stream, "2").await).await, "ok");
+    within("the end", stream.finish()).await;
+    until("the end of all links", || broker.streams() == 0).await;
+    broker.closed() > 0
+}
+
+/// The shards would forget it after a minute, and store again what the node of an earlier link hands on later.
+#[tokio::test]
+async fn a_stream_is_not_closed_in_order_while_a_node_may_hold_what_it_did_not_answer() {
+    for fate in [Held, Lost, Refused("no_leader")] {
+        assert!(!is_closed_after(fate).await, "{fate:?}");
+    }
+}
+
+/// Otherwise it would keep its room in a shard, just when there is too little.
+#[tokio::test]
+async fn a_stream_is_closed_in_order_where_no_node_can_hold_any_of_it() {
+    for fate in [Well, Ended("unauthenticated"), Refused("overloaded")] {
+        assert!(is_closed_after(fate).await, "{fate:?}");
+    }
 }
 
 /// As where a quota holds the stream back: what was given up would use it up, beside the next link.
