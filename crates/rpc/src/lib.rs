@@ -21,6 +21,7 @@ mod peers;
 mod proto;
 mod raft;
 mod socket;
+mod stand_in;
 mod status;
 mod upstream;
 

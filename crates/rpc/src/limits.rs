@@ -32,6 +32,8 @@ pub(crate) const STREAM_RECALL_AFTER: Duration = Duration::from_secs(1);
 pub(crate) const STREAM_RECALL_EVERY: Duration = Duration::from_secs(20);
 /// A packet has one deadline; those of its publishes lie no further apart.
 pub(crate) const STREAM_PACKET_SLACK: Duration = Duration::from_millis(50);
+/// A stream's work stands still for once to twice this long when the other side stops reading.
+pub(crate) const STAND_IN_AFTER: Duration = Duration::from_millis(100);
 /// Commands of one node that are on their way in the log of another; then no more are read from it.
 pub(crate) const SUBMISSIONS_MAX: usize = 16_384;
 /// Bytes of another node's commands that go to the log together, unless it is a single one: what fits a replica's entry.

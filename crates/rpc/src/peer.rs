@@ -20,6 +20,7 @@ use crate::{
     listening::Guests,
     peer_status,
     proto::peer::{self, peer_server},
+    stand_in::{self, Reader},
 };
 
 /// Completes when the listener stops taking calls.
@@ -186,16 +187,19 @@ impl peer_server::Peer for Peer {
         let shard = self.shard(first.target)?;
         let mut following = self.log.follow(shard);
         take_interest(&mut *following, &first.message)?;
-        let state = Some((following, ups, self.leave.clone()));
-        let downs = stream::unfold(state, |state| async move {
-            let (mut following, mut ups, mut leave) = state?;
-            match next_down(&mut *following, &mut ups, &mut leave).await {
-                Some(Ok(down)) => Some((Ok(down), Some((following, ups, leave)))),
-                Some(Err(status)) => Some((Err(status), None)),
-                None => None,
-            }
+        // A follower that hangs up is only heard behind all that it has sent, and it reads nothing any more.
+        let downs = stand_in::answers(&self.env, |reader| {
+            let state = Some((following, ups, self.leave.clone(), reader));
+            let downs = stream::unfold(state, |state| async move {
+                let (mut following, mut ups, mut leave, reader) = state?;
+                match next_down(&mut *following, &mut ups, &mut leave, &reader).await? {
+                    Ok(down) => Some((Ok(down), Some((following, ups, leave, reader)))),
+                    Err(status) => Some((Err(status), None)),
+                }
+            });
+            downs.boxed()
         });
-        Ok(Response::new(downs.boxed()))
+        Ok(Response::new(downs))
     }
 }
 
@@ -204,12 +208,13 @@ async fn next_down(
     following: &mut dyn Following,
     ups: &mut Streaming<peer::FollowUp>,
     leave: &mut Leave,
+    reader: &Reader,
 ) -> Option<Result<peer::FollowDown, Status>> {
     loop {
         let up = tokio::select! {
             biased;
             up = ups.message() => up,
-            downs = following.next() => {
+            downs = reader.while_there(following.next()) => {
                 return Some(match downs {
                     Ok(downs) => Ok(peer::FollowDown { message: follow::encode_down(&downs) }),
                     Err(end) => Err(peer_status::of_follow_end(&end)),

@@ -21,6 +21,7 @@ mod stream;
 mod subscribe;
 mod tls;
 mod tokens;
+mod unread;
 
 use std::{sync::Arc, time::Duration};
 

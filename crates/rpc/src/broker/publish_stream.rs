@@ -29,6 +29,7 @@ use super::{Broker, forms, publish as unary};
 use crate::{
     limits,
     proto::v1::{self, publish_outcome::Outcome},
+    stand_in::{self, Reader},
     status,
 };
 
@@ -39,31 +40,35 @@ pub(super) fn results(
     requests: Streaming<v1::PublishRequest>,
 ) -> BoxStream<'static, Result<v1::PublishStreamResponse, Status>> {
     let broker = Arc::new(broker);
-    // It goes from answer to answer, and is large.
-    let state = Box::new(Publishing {
-        queue: Queue::new(Arc::clone(&broker), who.address),
-        stops: broker.stopping.begins(),
-        broker,
-        who,
-        requests: Some(requests),
-        compactor: Compactor::default(),
-        producer: None,
-        last: 0,
-        sent: BTreeMap::new(),
-        in_doubt: false,
-        ended_by: None,
-    });
-    stream::unfold(state, |mut state| async move {
-        let answers = state.next().await?;
-        Some((stream::iter(answers), state))
+    stand_in::answers(&broker.env, |reader| {
+        // It goes from answer to answer, and is large.
+        let state = Box::new(Publishing {
+            queue: Queue::new(Arc::clone(&broker), who.address),
+            stops: broker.stopping.begins(),
+            broker: Arc::clone(&broker),
+            who,
+            reader,
+            requests: Some(requests),
+            compactor: Compactor::default(),
+            producer: None,
+            last: 0,
+            sent: BTreeMap::new(),
+            in_doubt: false,
+            ended_by: None,
+        });
+        stream::unfold(state, |mut state| async move {
+            let answers = state.next().await?;
+            Some((stream::iter(answers), state))
+        })
+        .flatten()
+        .boxed()
     })
-    .flatten()
-    .boxed()
 }
 
 struct Publishing {
     broker: Arc<Broker>,
     who: Who,
+    reader: Reader,
     /// `None` once the client has said all, or something that ends the stream.
     requests: Option<Streaming<v1::PublishRequest>>,
     /// Completes when the listener stops.
@@ -100,7 +105,7 @@ impl Publishing {
                     let detail = "this node goes down: send what has no answer to another one";
                     self.end(Some(self.broker.refuser.status(&Rejection::new(Code::Draining, detail))));
                 }
-                request = receive(requests) => self.take_all(request).await,
+                request = receive(requests, &self.reader) => self.take_all(request).await,
             }
         }
     }
@@ -131,7 +136,8 @@ impl Publishing {
                 }
             }
             let room = self.queue.has_room();
-            next = poll_immediate(receive(self.requests.as_mut().filter(|_| room))).await;
+            let requests = self.requests.as_mut().filter(|_| room);
+            next = poll_immediate(receive(requests, &self.reader)).await;
         }
     }
 
@@ -295,12 +301,13 @@ async fn at_once<T>(future: impl Future<Output = T>) -> (T, bool) {
     }
 }
 
-/// The next request, if any is to be read.
+/// The next request, if any is to be read. None is while the `reader` takes no answers.
 async fn receive(
     requests: Option<&mut Streaming<v1::PublishRequest>>,
+    reader: &Reader,
 ) -> Result<Option<v1::PublishRequest>, Status> {
     match requests {
-        Some(requests) => requests.message().await,
+        Some(requests) => reader.while_there(requests.message()).await,
         None => std::future::pending().await,
     }
 }
