@@ -5,7 +5,10 @@
 use std::{
     fs::{DirBuilder, File, OpenOptions, Permissions},
     io,
-    os::unix::fs::{DirBuilderExt as _, FileExt, MetadataExt as _, PermissionsExt as _},
+    os::{
+        fd::AsRawFd as _,
+        unix::fs::{DirBuilderExt as _, FileExt, MetadataExt as _, PermissionsExt as _},
+    },
     path::{Path, PathBuf},
     sync::Arc,
     thread,
@@ -69,6 +72,23 @@ struct Named {
     path: PathBuf,
 }
 
+impl Named {
+    /// An error about this file, by the name that it has then: files are written under one name and kept under another.
+    fn about(&self) -> impl Fn(io::Error) -> io::Error + '_ {
+        |reason| about(self.renamed().as_ref().unwrap_or(&self.path))(reason)
+    }
+
+    /// Its new name in its directory, where the old one is gone and the system tells.
+    fn renamed(&self) -> Option<PathBuf> {
+        let by_old_name = self.path.symlink_metadata();
+        by_old_name
+            .err()
+            .filter(|it| it.kind() == io::ErrorKind::NotFound)?;
+        let now = std::fs::read_link(format!("/proc/self/fd/{}", self.file.as_raw_fd())).ok()?;
+        Some(self.path.with_file_name(now.file_name()?))
+    }
+}
+
 /// An error about `path` that says so.
 fn about(path: &Path) -> impl Fn(io::Error) -> io::Error + '_ {
     |reason| {
@@ -87,15 +107,15 @@ struct AboutPath {
 
 impl DiskFile for Named {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        DiskFile::read_at(&self.file, buffer, offset).map_err(about(&self.path))
+        DiskFile::read_at(&self.file, buffer, offset).map_err(self.about())
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        DiskFile::write_at(&self.file, bytes, offset).map_err(about(&self.path))
+        DiskFile::write_at(&self.file, bytes, offset).map_err(self.about())
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        DiskFile::sync_data(&self.file).map_err(about(&self.path))
+        DiskFile::sync_data(&self.file).map_err(self.about())
     }
 
     #[allow(
@@ -116,9 +136,9 @@ impl DiskFile for Named {
 
     fn reserve(&self, offset: u64, length: u64) -> io::Result<bool> {
         let before = self.length()?;
-        reserve(&self.file, offset, length).map_err(about(&self.path))?;
+        reserve(&self.file, offset, length).map_err(self.about())?;
         // Some file systems, as ZFS, agree and take no space.
-        let found = self.file.metadata().map_err(about(&self.path))?;
+        let found = self.file.metadata().map_err(self.about())?;
         let is_taken = found.len().min(found.blocks() * BLOCK_BYTES) >= offset + length;
         if !is_taken {
             self.set_len(before)?;
@@ -128,7 +148,7 @@ impl DiskFile for Named {
 
     #[allow(clippy::disallowed_methods, reason = "it times the real disk")]
     fn free_in_steps(&self) -> io::Result<()> {
-        let found = self.file.metadata().map_err(about(&self.path))?;
+        let found = self.file.metadata().map_err(self.about())?;
         // Somebody keeps it by a hard link.
         if found.nlink() > 0 {
             return Ok(());
@@ -138,11 +158,11 @@ impl DiskFile for Named {
     }
 
     fn length(&self) -> io::Result<u64> {
-        DiskFile::length(&self.file).map_err(about(&self.path))
+        DiskFile::length(&self.file).map_err(self.about())
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        DiskFile::set_len(&self.file, length).map_err(about(&self.path))
+        DiskFile::set_len(&self.file, length).map_err(self.about())
     }
 }
 
@@ -441,6 +461,23 @@ mod tests {
             let named = error.to_string().contains(missing.to_str().expect("text"));
             assert!(named, "{error}");
         }
+        std::fs::remove_dir_all(directory).expect("cleans up");
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn an_error_names_a_file_that_was_renamed_while_open_by_its_new_name() {
+        let directory = scratch("renamed");
+        let [old, new] = ["a.tmp", "b"].map(|name| directory.join(name));
+        let file = SystemDisk.open(&old).expect("opens");
+        let names = |path: &Path| {
+            let error = file.read_at(&mut [0], 0).expect_err("it is empty");
+            let named = format!("{}: ", path.display());
+            assert!(error.to_string().starts_with(&named), "{error}");
+        };
+        names(&old);
+        SystemDisk.rename(&old, &new).expect("renames");
+        names(&new);
         std::fs::remove_dir_all(directory).expect("cleans up");
     }
 
