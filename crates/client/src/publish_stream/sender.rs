@@ -15,7 +15,6 @@ use tokio::sync::{mpsc, oneshot};
 use super::{Order, link::Link};
 use crate::{
     ClientError, Published,
-    endpoints::Route,
     error::Harm,
     message,
     moment::{Moment, REMEMBERED},
@@ -96,23 +95,15 @@ pub(super) struct Sender {
     sequence: u64,
     unanswered: VecDeque<Unanswered>,
     link: Option<Link>,
-    leftovers: Leftovers,
+    /// A link was given up with publishes that its node may not have read. That node may stand still, and hand them on minutes
+    /// later: the shards must know the stream then.
+    has_leftovers: bool,
     alarm: Option<Alarm>,
     /// Why there is no link, once the last one was lost or none could be opened.
     obstacle: Option<ClientError>,
     failures: u32,
     /// Since the stream began.
     tried: Tried,
-}
-
-/// Publishes that were sent over a link that is given up, and that its node may not have read.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Leftovers {
-    None,
-    /// The node has just refused one. If it takes the next link too, it has seen the end of this one.
-    At(Route),
-    /// The node may stand still, and hand them on when it goes on. The shards must know the stream then.
-    Anywhere,
 }
 
 /// Rings when a publish is late, which may have its answer by then.
@@ -142,7 +133,7 @@ impl Sender {
             sequence: 0,
             unanswered: VecDeque::new(),
             link: None,
-            leftovers: Leftovers::None,
+            has_leftovers: false,
             alarm: None,
             obstacle: None,
             failures: 0,
@@ -165,9 +156,7 @@ impl Sender {
             }
         }
         // A link that is dropped is cancelled, and its stream remembered as long as a broken one.
-        if let Some(link) = self.link.take()
-            && self.leftovers == Leftovers::None
-        {
+        if let Some(link) = self.link.take().filter(|_| !self.has_leftovers) {
             tokio::select! {
                 () = link.end() => {}
                 () = self.shared.env.clock.sleep(END_WITHIN) => {}
@@ -299,11 +288,6 @@ impl Sender {
         match opened {
             Ok(mut link) => {
                 self.tried.note_success();
-                self.leftovers = match self.leftovers {
-                    Leftovers::None => Leftovers::None,
-                    Leftovers::At(same) if same == route => Leftovers::None,
-                    Leftovers::At(_) | Leftovers::Anywhere => Leftovers::Anywhere,
-                };
                 let why = self.obstacle.take().unwrap_or_else(not_in_time);
                 if self.give_up_forgotten(&why) {
                     // The owner may want nothing sent behind them.
@@ -374,6 +358,10 @@ impl Sender {
     /// oldest one's answer, so that the rest goes on.
     async fn lost(&mut self, error: ClientError) {
         self.give_link_up(error.is_of_this_endpoint());
+        // That node has just answered. If each stream that finds no room kept its own for long, there would be ever less.
+        if !is_full_of("publish streams", &error) {
+            self.note_leftovers();
+        }
         let out_of_sequence = error.code() == Code::OutOfSequence.as_str();
         if !error.is_retryable() && !out_of_sequence {
             self.refuse_first(error);
@@ -397,6 +385,7 @@ impl Sender {
     /// The link has left the oldest one unanswered until its deadline.
     fn late(&mut self) {
         self.give_link_up(true);
+        self.note_leftovers();
         self.expire(&ClientError::no_answer("none before the deadline"));
     }
 
@@ -408,18 +397,14 @@ impl Sender {
         if go_elsewhere {
             self.shared.move_on(link.route);
         }
-        let mut has_leftovers = false;
         for unanswered in &mut self.unanswered {
-            let is_left = std::mem::take(&mut unanswered.on_link) && !link.is_refused;
-            unanswered.may_be_stored |= is_left;
-            has_leftovers |= is_left;
+            let was_on_link = std::mem::take(&mut unanswered.on_link);
+            unanswered.may_be_stored |= was_on_link && !link.is_refused;
         }
-        if has_leftovers && self.leftovers == Leftovers::None {
-            self.leftovers = match go_elsewhere {
-                true => Leftovers::Anywhere,
-                false => Leftovers::At(link.route),
-            };
-        }
+    }
+
+    fn note_leftovers(&mut self) {
+        self.has_leftovers |= self.unanswered.iter().any(|it| it.may_be_stored);
     }
 
     /// Answers what is late.

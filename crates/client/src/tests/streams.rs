@@ -112,17 +112,38 @@ async fn is_closed_after(fate: Fate) -> bool {
 /// The shards would forget it after a minute, and store again what the node of an earlier link hands on later.
 #[tokio::test]
 async fn a_stream_is_not_closed_in_order_while_a_node_may_hold_what_it_did_not_answer() {
-    for fate in [Held, Lost, Refused("no_leader")] {
+    for fate in [Held, Lost, Refused("no_leader"), Refused("overloaded")] {
         assert!(!is_closed_after(fate).await, "{fate:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_stream_is_closed_in_order_where_no_node_can_hold_any_of_it() {
+    for fate in [Well, Ended("unauthenticated")] {
+        assert!(is_closed_after(fate).await, "{fate:?}");
     }
 }
 
 /// Otherwise it would keep its room in a shard, just when there is too little.
 #[tokio::test]
-async fn a_stream_is_closed_in_order_where_no_node_can_hold_any_of_it() {
-    for fate in [Well, Ended("unauthenticated"), Refused("overloaded")] {
-        assert!(is_closed_after(fate).await, "{fate:?}");
+async fn a_stream_that_has_found_no_room_is_closed_in_order() {
+    let (broker, address) = Broker::start(&[]).await;
+    broker.crowd("publish streams remembered by the shard");
+    let clock = HeldClock::new();
+    let stream = client_at(&clock, &[address]).publish_stream();
+    let keyed = stream.send(Publish::json("/a", "0").with_key("k"));
+    let keyed = within("room", keyed).await.expect("taken");
+    let receipts = [keyed, send(&stream, "1").await];
+    let is_over = || !broker.log().is_empty() && broker.streams() == 0;
+    until("the link to be given up", is_over).await;
+    clock.advance(DEADLINE);
+    for receipt in receipts {
+        code(receipt).await;
     }
+    assert_eq!(code(send(&stream, "2").await).await, "ok");
+    within("the end", stream.finish()).await;
+    until("the end of all links", || broker.streams() == 0).await;
+    assert_eq!(broker.closed(), 1);
 }
 
 /// As where a quota holds the stream back: what was given up would use it up, beside the next link.
