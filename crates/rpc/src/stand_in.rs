@@ -2,7 +2,8 @@
 //!
 //! hyper does not poll a body for as long as it has no window. What the stream had under way would stand still, beyond its deadline,
 //! and keep its room and its place in queues from everybody else. A task of its own would cost every answer a hand-over, so hyper
-//! polls the stream itself, and a task stands in when hyper stays away.
+//! polls the stream itself, and a task stands in when hyper stays away. That task looks once in [`STAND_IN_AFTER`] while there are
+//! answers, and never at an idle stream.
 //!
 //! Invariant: the answers are given in their order, whoever has polled for them.
 
@@ -150,7 +151,8 @@ impl<T> Stream for Answers<T> {
         };
         if answer.is_pending() {
             state.waker.clone_from(context.waker());
-        } else if !mem::replace(&mut state.is_watched, true) {
+        }
+        if state.last != Last::NothingAgain && !mem::replace(&mut state.is_watched, true) {
             self.called.notify_one();
         }
         answer

@@ -64,9 +64,12 @@ async fn publishes_come_to_their_end_while_their_client_reads_no_answers() {
     let opening = client.publish_stream(UnboundedReceiverStream::new(waiting));
     let opened = within("a stream", opening).await;
     let mut answers = opened.expect("opened").into_inner();
-    let send = |number| requests.send(stream::first(stream::numbered("/a", number)));
+    let send = |number| {
+        let request = stream::first(stream::numbered("/a", number));
+        requests.send(request).expect("it is open");
+    };
     for number in 1..=LAST {
-        send(number).expect("it is open");
+        send(number);
         stepwise.has_under_way(number).await;
     }
     for left in (0..LAST).rev() {
@@ -75,7 +78,7 @@ async fn publishes_come_to_their_end_while_their_client_reads_no_answers() {
     }
 
     stepwise.steps.add_permits(1);
-    send(LAST + 1).expect("it is open");
+    send(LAST + 1);
     for number in 1..=LAST + 1 {
         let answer = within("an answer", answers.message()).await;
         let answer = answer.expect("the stream goes on").expect("an answer");
