@@ -3,7 +3,12 @@
 //! Invariant: the socket's task owns everything of it, and ends with it, unless a [cohort](crate::session_cohort) takes care of
 //! it. What was published before a socket ends is stored.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    future::{pending, ready},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures_util::{
@@ -169,7 +174,11 @@ impl<S: Duplex> Socket<S> {
             true => SOCKET_LAST_WRITE_TIME,
             false => exchange.front().config().stall_time,
         };
-        messages::send(&mut self.stream, message, (exchange.front(), patience)).await
+        tokio::select! {
+            biased;
+            sent = messages::send(&mut self.stream, message, (exchange.front(), patience)) => sent,
+            never = go_on(&mut self.answers) => match never {},
+        }
     }
 
     /// Brings it to its end. The stream, to be closed.
@@ -213,6 +222,13 @@ impl<S: Duplex> Socket<S> {
             }
         }
     }
+}
+
+/// Makes `answers` ready while nothing can be said. A publish that stood still would keep its room and its turn from everybody else.
+async fn go_on(answers: &mut Fuse<BoxFuture<'static, List>>) -> Infallible {
+    let list = (&mut *answers).await;
+    *answers = ready(list).boxed().fuse();
+    pending().await
 }
 
 /// What `work` comes to, unless the `time` is over before.

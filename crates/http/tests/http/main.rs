@@ -32,4 +32,5 @@ mod socket_tokens;
 mod tls;
 mod together;
 mod transports;
+mod unread_sockets;
 mod websocket;

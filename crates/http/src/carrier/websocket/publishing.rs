@@ -3,7 +3,7 @@
 //!
 //! Invariant: what waits is within its bounds. No publish is refused because one before it in its batch was.
 
-use std::{fmt, future::ready, iter, sync::Arc};
+use std::{convert::Infallible, fmt, future::ready, iter, sync::Arc};
 
 use halley_auth::Who;
 use halley_env::BoxFuture;
@@ -93,6 +93,16 @@ impl Publishing {
             let unknown = iter::repeat_with(|| Err(Reject::unknown_outcome()));
             *outcomes = Box::pin(ready(unknown.take(*count).collect()));
         }
+    }
+
+    /// Brings the batch that is under way to its end, while nobody can be answered. One that stood still would keep its room and
+    /// its turn from everybody else. Cancel-safe.
+    pub(super) async fn go_on(&mut self) -> Infallible {
+        if let Some(Batch::Sent { outcomes, .. }) = self.under_way.as_deref_mut() {
+            let back = outcomes.as_mut().await;
+            *outcomes = Box::pin(ready(back));
+        }
+        std::future::pending().await
     }
 
     /// The next result, as a message; never while there is nothing to publish. One whose token has ended while it waited goes by the

@@ -78,7 +78,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket<S> {
     pub(super) async fn written(&mut self, message: Option<Message>) -> Result<(), End> {
         let clock = Arc::clone(&self.front.env().clock);
         let (began, patience) = (clock.monotonic(), self.front.config().stall_time);
-        let sent = messages::send(&mut self.stream, message, (&self.front, patience)).await;
+        let sent = tokio::select! {
+            biased;
+            sent = messages::send(&mut self.stream, message, (&self.front, patience)) => sent,
+            never = self.publishing.go_on() => match never {},
+        };
         self.spoke = clock.monotonic();
         if self.spoke > began + self.front.config().keepalive {
             // Who takes at last what was kept for it is there, and has yet to come to the pings among it.

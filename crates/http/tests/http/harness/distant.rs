@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use halley_env::BoxFuture;
 use halley_log::{Cluster, Following, LogError, MemoryLog, ReadAnswer, ReadQuery, ShardLog};
-use halley_shard::{Reply, Revision, ShardId};
+use halley_shard::{Reply, Revision, ShardId, codec};
 use tokio::sync::watch;
 
 /// Everything else is that of the log within.
@@ -25,6 +25,9 @@ pub(crate) struct Traffic {
     pub(crate) commands: usize,
     /// Those after so many wait.
     pub(crate) commands_max: Option<usize>,
+    /// Publishes among them, and whether those wait.
+    pub(crate) publishes: usize,
+    pub(crate) holds_publishes: bool,
     /// The command that finds no room.
     pub(crate) refused: Option<usize>,
     /// Questions how far the leader is.
@@ -57,10 +60,17 @@ impl ShardLog for Distant {
         command: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Reply, LogError>> {
-        self.1.send_modify(|traffic| traffic.commands += 1);
+        let is_publish = codec::is_publish(&command);
+        self.1.send_modify(|traffic| {
+            traffic.commands += 1;
+            traffic.publishes += usize::from(is_publish);
+        });
         let (number, mut traffic) = (self.1.borrow().commands, self.1.subscribe());
         Box::pin(async move {
-            let passes = |traffic: &Traffic| traffic.commands_max.is_none_or(|most| number <= most);
+            let passes = |traffic: &Traffic| {
+                traffic.commands_max.is_none_or(|most| number <= most)
+                    && !(is_publish && traffic.holds_publishes)
+            };
             drop(traffic.wait_for(passes).await);
             if traffic.borrow().refused == Some(number) {
                 let (what, value, limit) = ("proposals", 1, 1);

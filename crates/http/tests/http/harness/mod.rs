@@ -356,7 +356,7 @@ impl Answer {
 
 /// One connection.
 pub(crate) struct Client {
-    stream: TcpStream,
+    pub(crate) stream: TcpStream,
     read: Vec<u8>,
 }
 
