@@ -73,12 +73,18 @@ async fn publishes_come_to_their_end_while_their_client_reads_no_answers() {
         stepwise.has_under_way(number).await;
     }
     for left in (0..LAST).rev() {
+        if left == 0 {
+            // The window is full by now. This one is not taken, or answers could pile up without bound.
+            send(LAST + 1);
+            let behind_it = within("a refusal", client.publish(json("a", "1"))).await;
+            assert_eq!(refused(behind_it).1, "channel_invalid");
+            assert_eq!(*stepwise.under_way.borrow(), 1);
+        }
         stepwise.steps.add_permits(1);
         stepwise.has_under_way(left).await;
     }
 
     stepwise.steps.add_permits(1);
-    send(LAST + 1);
     for number in 1..=LAST + 1 {
         let answer = within("an answer", answers.message()).await;
         let answer = answer.expect("the stream goes on").expect("an answer");
