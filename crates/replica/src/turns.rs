@@ -89,7 +89,7 @@ impl Turns {
 
 impl Turn<'_> {
     /// Completes once all before it have gone to `leader`, or after `longest`, with how long that took. Where the first of them
-    /// does not go for [`TURN_AWAITED_MAX`], all go on in any order: the packets of a client that reads no answers stand still.
+    /// does not go for [`TURN_AWAITED_MAX`], all go on in any order: whoever owns a packet may not poll it for a while.
     pub(crate) async fn wait(
         &self,
         leader: NodeId,
