@@ -1,5 +1,7 @@
 //! Streams whose other side reads nothing: what they have under way goes on.
 
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
 use bytes::Bytes;
 use halley_env::BoxFuture;
 use halley_log::{FollowEnd, Following, LogError, Upstream as _, follow};
@@ -94,17 +96,19 @@ async fn publishes_come_to_their_end_while_their_client_reads_no_answers() {
     node.stop().await;
 }
 
-/// Knows whether anybody follows it.
+/// Knows whether anybody follows it, and how many bytes it has given them.
 #[derive(Debug)]
 struct Followed {
     log: Arc<MemoryLog>,
     followers: watch::Sender<()>,
+    given: Arc<AtomicUsize>,
 }
 
 #[derive(Debug)]
 struct Follower {
     following: Box<dyn Following>,
     _counted: watch::Receiver<()>,
+    given: Arc<AtomicUsize>,
 }
 
 impl ShardLog for Followed {
@@ -114,6 +118,7 @@ impl ShardLog for Followed {
         Box::new(Follower {
             following: self.log.follow(shard),
             _counted: self.followers.subscribe(),
+            given: Arc::clone(&self.given),
         })
     }
 }
@@ -124,7 +129,12 @@ impl Following for Follower {
     }
 
     fn next(&mut self) -> BoxFuture<'_, Result<Vec<follow::Down>, FollowEnd>> {
-        self.following.next()
+        Box::pin(async move {
+            let downs = self.following.next().await?;
+            let bytes = follow::encode_down(&downs).len();
+            self.given.fetch_add(bytes, Relaxed);
+            Ok(downs)
+        })
     }
 }
 
@@ -137,6 +147,7 @@ async fn a_follower_that_hangs_up_is_let_go_although_both_ways_are_full() {
     let followed = Arc::new(Followed {
         log: Arc::clone(&log),
         followers: watch::Sender::new(()),
+        given: Arc::default(),
     });
     let (listener, config) = (listener().await, PeerConfig::default());
     let server = PeerServer::start(listener, followed.clone(), None, config, env.clone());
@@ -182,6 +193,9 @@ async fn a_follower_that_hangs_up_is_let_go_although_both_ways_are_full() {
     twice_the_window.for_each(|_| following.send(unwanted.clone()));
     drop(following);
     within("its end", followed.followers.closed()).await;
+    let given = followed.given.load(Relaxed);
+    let published = 2 * PEER_WINDOW_BYTES as usize;
+    assert!(given < published, "{given} bytes were kept for it");
     server.stop().await;
     log.close().await;
 }
