@@ -96,6 +96,8 @@ pub struct Connecting {
     pub(crate) is_known: bool,
     /// Whether this node's own word counts for what the client was given last.
     pub(crate) word: OwnWord,
+    /// It did for the batch that this request confirms, which may so be an older one than the log had.
+    pub(crate) confirms_by_own_word: bool,
     pub(crate) is_answered: bool,
     /// Its session, as that was when events were last read for an answer.
     read_for: Option<Arc<Session>>,
@@ -191,6 +193,7 @@ impl Sessions {
             alone: None,
             is_known: false,
             word: OwnWord::default(),
+            confirms_by_own_word: false,
             is_answered: false,
             read_for: None,
             leaves_behind: None,

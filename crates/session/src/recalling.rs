@@ -93,7 +93,7 @@ impl Connecting {
 
     /// Whether the client has asked for nothing since the batch of this record, of all nodes: clients who confirm nothing
     /// number what they send.
-    fn is_next(&self, record: &Record) -> bool {
+    pub(crate) fn is_next(&self, record: &Record) -> bool {
         let session = record.session.as_deref();
         let given = session.and_then(|session| session.given.as_ref());
         given.is_some_and(|given| follows(&given.request, &self.asked.request))

@@ -189,6 +189,7 @@ impl<T> Cohort<T> {
         let connecting = &mut member.connecting;
         let received = came(as_of, connecting.node_ms, member.after);
         connecting.received = Some((received, member.after));
+        connecting.confirms_by_own_word = is_own_word;
         if is_own_word {
             connecting.word = OwnWord::Taken;
         }

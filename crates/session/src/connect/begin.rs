@@ -4,7 +4,9 @@ use halley_log::LogError;
 use halley_shard::{Interest, Places, Received, Revision, ShardId, Subscribed};
 
 use super::Connecting;
-use crate::{Refused, limits::LAG_MAX, reading::Place, seats::way, sessions::Record};
+use crate::{
+    Refused, limits::LAG_MAX, reading::Place, recalling::OwnWord, seats::way, sessions::Record,
+};
 
 /// Where a client is.
 #[derive(Clone, Debug, Default)]
@@ -48,7 +50,8 @@ impl Connecting {
     ///
     /// # Errors
     /// This request is not its last one: another one came later, elsewhere. Should its client read the answer all the same, it
-    /// must not take that for one which confirms anything.
+    /// must not take that for one which confirms anything. Or it was taken to confirm a batch whose place another one had taken:
+    /// its repeat will confirm that.
     pub(crate) fn begin(&mut self, record: &Record) -> Result<Begin, Refused> {
         if self.asked.name.habits.acks {
             return Ok(match &self.shown {
@@ -80,6 +83,9 @@ impl Connecting {
         let given = record.given();
         let before = given.map(|given| given.received);
         let before = before.unwrap_or_default();
+        if self.received.is_none() {
+            self.confirms_by_own_word = self.word == OwnWord::Taken;
+        }
         let came = || (came(record.as_of, self.node_ms, before), before);
         let (received, confirmed) = *self.received.get_or_insert_with(came);
         let quiet = self.quiet_since(before);
@@ -96,7 +102,9 @@ impl Connecting {
         let again = is_same || is_later || self.follows_a_failure(record);
         // A repeat may have its revision from an old copy. Where a clock is ahead, the client only repeats once more.
         let is_repeated = is_same && is_later && given.received.node_ms > received.node_ms;
-        if given.received > received || is_repeated {
+        // The request before it was repeated, and the copy had only its first batch. The client has heard the second.
+        let was_outdated = is_later && self.confirms_by_own_word && self.is_next(record);
+        if given.received > received || is_repeated || was_outdated {
             return Err(LogError::UnknownOutcome.into());
         }
         let is_settled = given.from == given.to;

@@ -94,12 +94,15 @@ impl Run {
     /// What a client hears. After a failure Faye's `repeats` its request; CometD's sends a new one that does not wait.
     async fn listen(&self, name: &Name, repeats: bool) -> Vec<String> {
         let (mut heard, mut given_up) = (Vec::new(), Vec::new());
-        let mut next = asked(name, 1, 0, LONG);
-        for request in 2..1_000 {
+        let (mut next, mut request) = (asked(name, 1, 0, LONG), 1);
+        for step in 0..1_000 {
             let is_last = self.is_calm.get() && !next.wait.is_zero();
             let lagging = Arc::clone(&self.any_node().borrow().1);
             lagging.keep(&self.nodes, name).await;
-            self.nodes.publish("/other", request).await;
+            // The copy is older than the log then, or as old until the request is given something.
+            if self.rng.below(2) == 0 {
+                self.nodes.publish("/other", step).await;
+            }
             let (node, sent) = (self.any_node().borrow().0.clone(), next.clone());
             let mut asking = JoinSet::new();
             let delay = (name.is_numbered() && self.fails(3)).then(|| self.up_to(90));
@@ -127,8 +130,10 @@ impl Run {
                 }
                 new.retain(|word| repeats || !answered.again || !heard.contains(word));
                 heard.extend(new);
+                request += 1;
                 next = asked(name, request, 0, LONG);
             } else if !repeats {
+                request += 1;
                 next = asked(name, request, 0, Duration::ZERO);
             }
             if next.holds {

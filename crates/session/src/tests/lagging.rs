@@ -55,7 +55,8 @@ impl Gate {
     /// The node's copy of this session stays as it is now, unless a later one is waited for.
     pub(super) async fn keep(&self, nodes: &Nodes, name: &Name) {
         let (log, query) = (nodes.each[1].hub().log(), ReadQuery::Session(name.id));
-        let now = log.read(ShardId::new(0), query, Revision::ZERO, LONG).await;
+        let shard = log.formed().await.shards.shard_of(name.id.hash64());
+        let now = log.read(shard, query, Revision::ZERO, LONG).await;
         *self.kept.lock().expect("a lock") = Some(now.expect("it is read"));
     }
 

@@ -1,6 +1,11 @@
 //! Requests that come late, and nodes whose copy of a session is an old one.
 
-use super::{lagging::nodes_behind, *};
+use super::{
+    lagging::{node_behind, nodes_behind},
+    publishers::Following,
+    unheard::heard_by_faye,
+    *,
+};
 
 /// A session that confirms nothing, reads `/a` and has had one event of it, by its second request.
 pub(super) async fn regular(nodes: &Nodes) -> Name {
@@ -50,6 +55,29 @@ async fn a_node_with_an_old_copy_knows_what_another_one_has_just_given() {
     assert_eq!(told(&nodes, (1, &name), 3, LONG).await, ["/a=2"]);
     // The answer was lost. By the old copy the first event would come again.
     assert_eq!(told(&nodes, (0, &name), 4, Duration::ZERO).await, ["/a=2"]);
+}
+
+/// Both answers are noted under one number. The copy has the first, which the next request seems to confirm.
+#[tokio::test(start_paused = true)]
+async fn a_node_with_an_old_copy_does_not_give_again_what_a_repeat_was_given() {
+    for in_cohorts in [false, true] {
+        let mut env = Env::system();
+        env.clock = Arc::new(Following(env.clock));
+        let (mut nodes, gate) = (nodes_on(&env, 1, Settings::default()), Arc::default());
+        nodes.each[0] = node_behind(&nodes, &gate);
+        nodes.cohorts = in_cohorts.then(Default::default);
+        let name = regular(&nodes).await;
+        nodes.publish("/a", 2).await;
+        let _unheard = told(&nodes, (0, &name), 3, LONG).await;
+        settle().await;
+        gate.keep(&nodes, &name).await;
+        assert_eq!(told(&nodes, (1, &name), 3, LONG).await, ["/a=2"]);
+        settle().await;
+        let next = nodes.connect(0, asked(&name, 4, 0, LONG));
+        let (next, ()) = tokio::join!(next, nodes.publish("/a", 3));
+        let heard = heard_by_faye(&nodes, &name, 4, next).await;
+        assert_eq!(heard, ["/a=3"], "in cohorts: {in_cohorts}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

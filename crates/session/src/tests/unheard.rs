@@ -14,7 +14,7 @@ use super::{
 const SECOND: Duration = Duration::from_secs(1);
 
 /// What Faye's client hears first, if its `request` came to `answered`: it repeats one that failed.
-async fn heard_by_faye(
+pub(super) async fn heard_by_faye(
     nodes: &Nodes,
     name: &Name,
     request: u64,
