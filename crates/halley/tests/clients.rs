@@ -94,12 +94,30 @@ async fn succeed(mut command: Command) -> Output {
     let output = command.output().await.expect("the program starts");
     assert!(
         output.status.success(),
-        "{line} ({}):\n{}{}",
+        "{line} ({}):\n{}",
         output.status,
-        stdout(&output),
-        stderr(&output)
+        reason_first(&stdout(&output), &stderr(&output))
     );
     output
+}
+
+/// What a script has printed, with its error first and the log of its nodes last: a summary shows only the first lines.
+fn reason_first(stdout: &str, stderr: &str) -> String {
+    let is_log = |line: &&str| {
+        let (node, rest) = line.split_once(' ').unwrap_or_default();
+        let is_node = node.len() == 2 && node.starts_with(['n', 'e']);
+        is_node && (rest.starts_with("| ") || rest.starts_with("ended ("))
+    };
+    let (log, own): (Vec<_>, Vec<_>) = stderr.lines().partition(is_log);
+    let all: Vec<_> = own.into_iter().chain(stdout.lines()).chain(log).collect();
+    all.join("\n")
+}
+
+#[test]
+fn the_error_of_a_script_stands_before_the_log_of_its_nodes() {
+    let log = "n1 | WARN\nn1 ended (signal: 9 (SIGKILL))\ne1 | WARN";
+    let told = reason_first("3 clients\n", &format!("{log}\nAssertionError: faye\n"));
+    assert_eq!(told, format!("AssertionError: faye\n3 clients\n{log}"));
 }
 
 #[tokio::test]
