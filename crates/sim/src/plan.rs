@@ -141,7 +141,7 @@ impl Plan {
             let rng = SeededRng::new(seed ^ 0x6d61_6e79);
             let shards = u16::try_from(rng.between(8, 16)).expect("at most 16");
             plan.shards = ShardCount::new(shards).expect("8 to 16 shards");
-            plan.sessions = 20;
+            plan.sessions = 21;
         }
         if seed.is_multiple_of(NUMBERED_EVERY) {
             plan.numbered = Some(Numbered::of(&SeededRng::new(seed ^ 0x6e75_6d62)));
@@ -178,7 +178,7 @@ impl Plan {
             again_percent: rng.now_and_then(70, 2, 20),
             pause_ms: rng.between(1, 120),
             subscribers: rng.between(2, 8),
-            sessions: 5,
+            sessions: 6,
             read_pause_ms: rng.between(50, 800),
             delay_ms: rng.between(0, 80),
             peer_delay_ms: rng.between(0, 20),

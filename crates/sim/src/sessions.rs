@@ -2,7 +2,7 @@
 //! mostly the same.
 //!
 //! Invariant: of each channel every event comes once and in order, or its loss is told; a client that neither confirms nor
-//! numbers its requests may be given one again, marked. No session ends by itself.
+//! repeats its requests may be given one again, marked. No session ends by itself.
 
 mod heard;
 mod late;
@@ -45,6 +45,15 @@ enum Kind {
     Plain,
     /// By a request with a higher number: Faye with `halley-numbered`.
     Numbered,
+    /// By a request with another number: Faye without it. None of its requests arrives late.
+    Repeats,
+}
+
+impl Kind {
+    /// Whether it sends a request again, under its number, until it has an answer.
+    fn repeats(self) -> bool {
+        matches!(self, Self::Numbered | Self::Repeats)
+    }
 }
 
 /// One client's whole life, until it has seen everything.
@@ -53,6 +62,7 @@ pub(crate) async fn run(broker: Rc<Broker>, number: u64) -> Result<(), String> {
     let habits = match number {
         1 | 3 => (Kind::Plain, number == 3),
         4 => (Kind::Numbered, rng.chance(50)),
+        5 => (Kind::Repeats, rng.chance(50)),
         _ => (Kind::Confirms, number % 3 == 2),
     };
     let mut client = Client::begin(Rc::clone(&broker), rng, habits).await;
@@ -96,7 +106,7 @@ struct Client {
     member: Option<(Role, Cohort<()>)>,
     shown: i64,
     requests: u64,
-    /// The request that a numbered client repeats until it has an answer.
+    /// The request that Faye's client repeats until it has an answer.
     unanswered: Option<Asked>,
     late: Late,
     /// The last answer did not arrive.
@@ -139,9 +149,11 @@ impl Client {
             (false, Kind::Confirms) => "a session that confirms",
             (false, Kind::Plain) => "a session",
             (false, Kind::Numbered) => "a numbered session",
+            (false, Kind::Repeats) => "a session that repeats",
             (true, Kind::Confirms) => "a regular session that confirms",
             (true, Kind::Plain) => "a regular session",
             (true, Kind::Numbered) => "a regular numbered session",
+            (true, Kind::Repeats) => "a regular session that repeats",
         }
     }
 
@@ -262,12 +274,12 @@ impl Client {
                 scanned: 1_000,
             },
         };
-        self.unanswered = is_numbered.then(|| asked.clone());
+        self.unanswered = self.kind.repeats().then(|| asked.clone());
         asked
     }
 
     fn take(&mut self, answered: &Answered) -> Result<(), String> {
-        let may_repeat = answered.again && self.kind != Kind::Numbered;
+        let may_repeat = answered.again && !self.kind.repeats();
         for delivery in answered.given.iter() {
             let taken = self.heard.take(delivery, may_repeat);
             taken.map_err(|wrong| format!("{} {wrong}", self.who()))?;
@@ -410,7 +422,7 @@ async fn opened(role: &Role, kind: Kind, interests: &[Interest]) -> Option<Name>
     let opening = async {
         let name = match kind {
             Kind::Numbered => role.sessions.open_numbered(habits).await,
-            Kind::Confirms | Kind::Plain => role.sessions.open(habits).await,
+            Kind::Confirms | Kind::Plain | Kind::Repeats => role.sessions.open(habits).await,
         };
         let name = role.sessions.find(&name.ok()?).await.ok()?;
         let subscribed = role.sessions.subscribe(&name, interests.to_vec()).await;

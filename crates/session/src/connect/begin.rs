@@ -104,6 +104,8 @@ impl Connecting {
         let is_repeated = is_same && is_later && given.received.node_ms > received.node_ms;
         // The request before it was repeated, and the copy had only its first batch. The client has heard the second.
         let was_outdated = is_later && self.confirms_by_own_word && self.is_next(record);
+        // Planted: see docs/internals/planted-bugs.md.
+        let was_outdated = was_outdated && !cfg!(halley_bug = "outdated_batch_confirmed");
         if given.received > received || is_repeated || was_outdated {
             return Err(LogError::UnknownOutcome.into());
         }
