@@ -6,6 +6,7 @@
 mod begin;
 mod empty;
 mod numbered;
+mod order;
 mod quiet;
 mod shared_cut;
 
@@ -31,8 +32,9 @@ use crate::{
     waiting::{By, Waited},
 };
 
+pub(crate) use begin::Begin;
 use begin::is_far;
-pub(crate) use begin::{Begin, came};
+pub(crate) use order::came;
 pub(crate) use quiet::Quiet;
 
 /// A request for events.
@@ -99,6 +101,8 @@ pub struct Connecting {
     /// It did for the batch that this request confirms, which may so be an older one than the log had.
     pub(crate) confirms_by_own_word: bool,
     pub(crate) is_answered: bool,
+    /// It [waits less](Self::wait_at_most) than its client asked for.
+    is_shortened: bool,
     /// Its session, as that was when events were last read for an answer.
     read_for: Option<Arc<Session>>,
     /// If its client goes, the log is to remember where that was, behind what it has.
@@ -195,6 +199,7 @@ impl Sessions {
             word: OwnWord::default(),
             confirms_by_own_word: false,
             is_answered: false,
+            is_shortened: false,
             read_for: None,
             leaves_behind: None,
         })
@@ -206,6 +211,18 @@ impl Connecting {
     #[must_use]
     pub fn asked(&self) -> &Asked {
         &self.asked
+    }
+
+    /// It `came` before it was taken up, as where its rights had to be asked for. Its wait and its place among its client's
+    /// requests count from then.
+    pub fn date(&mut self, came: Came) {
+        (self.began, self.node_ms) = (came.monotonic, came.wall_ms);
+    }
+
+    /// Ends its wait earlier than another node might, as where a right ends that each node keeps for itself.
+    pub fn wait_at_most(&mut self, wait: Duration) {
+        self.is_shortened |= wait < self.asked.wait;
+        self.asked.wait = self.asked.wait.min(wait);
     }
 
     /// Answers it, as soon as there is something to give. To be called once.
@@ -237,7 +254,7 @@ impl Connecting {
         self.confirms = self.number_of_request();
         request.clone_into(&mut self.asked.request);
         (self.asked.shown, self.quiet) = (shown, None);
-        (self.began, self.node_ms) = (came.monotonic, came.wall_ms);
+        self.date(came);
         (self.received, self.word, self.is_answered) = (None, OwnWord::default(), false);
     }
 

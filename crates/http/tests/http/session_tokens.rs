@@ -1,10 +1,11 @@
 //! Sessions of Bayeux's clients where tokens are needed.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use halley_auth::{Access, AuthConfig, KeySet, Keyring, Template, Templates};
 use halley_env::{Clock as _, Env, SystemClock};
 use halley_http::HttpConfig;
+use halley_log::quotas::QuotaConfig;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
@@ -73,6 +74,92 @@ async fn a_token_may_end_while_its_request_waits_for_the_log() {
         never = ends => never,
     };
     assert_eq!(told["data"], 1, "{told}");
+}
+
+/// A session that reads `/a` and confirms nothing, at a node where requests wait for 100 s by a clock that only leaps.
+struct Plain {
+    node: Node,
+    traffic: watch::Sender<Traffic>,
+    clock: Arc<Leaping>,
+    client: Value,
+}
+
+impl Plain {
+    async fn open(token: &str) -> Self {
+        let (keys, clock) = (Keyring::default(), Arc::new(Leaping::new()));
+        let _slot = keys.add(KeySet::parse(SECRET).expect("a secret"));
+        clock.stop();
+        let env = Env {
+            clock: clock.clone(),
+            ..Env::system()
+        };
+        let mut config = HttpConfig {
+            access: Access::new(auth(keys), env.clone()),
+            streams_together_from: 0,
+            ..HttpConfig::default()
+        };
+        config.bayeux.timeout = Duration::from_secs(100);
+        let (node, traffic) = Node::held_back(env, (config, QuotaConfig::default()));
+        traffic.send_modify(|traffic| traffic.commands_max = None);
+        let mut plain = Self {
+            node,
+            traffic,
+            clock,
+            client: Value::Null,
+        };
+        let handshake = json!({"channel": "/meta/handshake"});
+        plain.client = plain.say(handshake, token).await["clientId"].take();
+        let subscribe = json!({"channel": "/meta/subscribe", "subscription": "/a"});
+        plain.say(subscribe, token).await;
+        plain
+    }
+
+    async fn say(&self, mut message: Value, token: &str) -> Value {
+        message["ext"] = json!({"authentication": {"token": token}});
+        if !self.client.is_null() {
+            message["clientId"] = self.client.clone();
+        }
+        let answer = self.node.post("/bayeux", "", &message.to_string()).await;
+        let told = answer.json()[0].take();
+        assert_eq!(told["successful"], true, "{told}");
+        told
+    }
+}
+
+/// Otherwise it would count as later than its client's next request, and outlast it.
+#[tokio::test]
+async fn a_request_counts_from_before_its_rights_were_known() {
+    let plain = Plain::open(&token("anna", 6_000, &["subscribe /a"])).await;
+    let renewed = token("anna", 7_000, &["subscribe /a"]);
+    let (mut seen, before) = (plain.traffic.subscribe(), plain.traffic.borrow().commands);
+    (plain.traffic).send_modify(|traffic| traffic.commands_max = Some(before));
+    let slow = async {
+        drop(seen.wait_for(|traffic| traffic.commands > before).await);
+        plain.clock.leap(Duration::from_secs(100));
+        (plain.traffic).send_modify(|traffic| traffic.commands_max = None);
+    };
+    let waits = plain.say(json!({"channel": "/meta/connect", "id": "1"}), &renewed);
+    let (told, ()) = tokio::join!(waits, slow);
+    assert_eq!(told["channel"], "/meta/connect");
+}
+
+/// A request that was given up may wait for longer at another node.
+#[tokio::test]
+async fn an_empty_answer_before_a_right_ends_is_noted() {
+    for (lasts, waits, noted) in [(6_000, 100, 0), (90, 85, 1)] {
+        let token = token("anna", lasts, &["subscribe /a"]);
+        let plain = Plain::open(&token).await;
+        let passing = async {
+            while plain.node.subscriptions().await == 0 {
+                tokio::task::yield_now().await;
+            }
+            plain.clock.leap(Duration::from_secs(waits));
+            plain.traffic.borrow().commands
+        };
+        let connect = json!({"channel": "/meta/connect", "id": "1"});
+        let (_, before) = tokio::join!(plain.say(connect, &token), passing);
+        assert_eq!(plain.traffic.borrow().commands - before, noted, "{lasts} s");
+    }
 }
 
 #[tokio::test]

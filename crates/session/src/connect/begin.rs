@@ -1,12 +1,9 @@
 //! Where a client is when it asks for events: by its own number, by what the log has of it, or by what this node knows besides.
 
-use halley_log::LogError;
 use halley_shard::{Interest, Places, Received, Revision, ShardId, Subscribed};
 
 use super::Connecting;
-use crate::{
-    Refused, limits::LAG_MAX, reading::Place, recalling::OwnWord, seats::way, sessions::Record,
-};
+use crate::{Refused, limits::LAG_MAX, reading::Place, seats::way, sessions::Record};
 
 /// Where a client is.
 #[derive(Clone, Debug, Default)]
@@ -49,9 +46,7 @@ impl Connecting {
     /// Where the client is.
     ///
     /// # Errors
-    /// This request is not its last one: another one came later, elsewhere. Should its client read the answer all the same, it
-    /// must not take that for one which confirms anything. Or it was taken to confirm a batch whose place another one had taken:
-    /// its repeat will confirm that.
+    /// As [`Self::confirmed`].
     pub(crate) fn begin(&mut self, record: &Record) -> Result<Begin, Refused> {
         if self.asked.name.habits.acks {
             return Ok(match &self.shown {
@@ -80,35 +75,18 @@ impl Connecting {
         if self.is_numbered() {
             return Ok(self.begin_numbered(record));
         }
-        let given = record.given();
-        let before = given.map(|given| given.received);
-        let before = before.unwrap_or_default();
-        if self.received.is_none() {
-            self.confirms_by_own_word = self.word == OwnWord::Taken;
-        }
-        let came = || (came(record.as_of, self.node_ms, before), before);
-        let (received, confirmed) = *self.received.get_or_insert_with(came);
-        let quiet = self.quiet_since(before);
-        let Some(given) = given else {
+        let confirmed = self.confirmed(record)?;
+        let quiet = self.quiet_since(record.last_given().unwrap_or_default());
+        let Some(given) = record.given() else {
             return Ok(Begin {
                 until: quiet.clone(),
                 from: quiet,
                 ..Begin::default()
             });
         };
-        let is_same = !given.request.is_empty() && given.request == self.asked.request;
         // What an older request was given since this one came, this one does not confirm.
         let is_later = given.received != confirmed;
-        let again = is_same || is_later || self.follows_a_failure(record);
-        // A repeat may have its revision from an old copy. Where a clock is ahead, the client only repeats once more.
-        let is_repeated = is_same && is_later && given.received.node_ms > received.node_ms;
-        // The request before it was repeated, and the copy had only its first batch. The client has heard the second.
-        let was_outdated = is_later && self.confirms_by_own_word && self.is_next(record);
-        // Planted: see docs/internals/planted-bugs.md.
-        let was_outdated = was_outdated && !cfg!(halley_bug = "outdated_batch_confirmed");
-        if given.received > received || is_repeated || was_outdated {
-            return Err(LogError::UnknownOutcome.into());
-        }
+        let again = self.is_same(given) || is_later || self.follows_a_failure(record);
         let is_settled = given.from == given.to;
         let to = quiet.filter(|_| !again);
         let to = to.unwrap_or_else(|| given.to.clone());
@@ -157,15 +135,6 @@ impl Connecting {
         let mut patterns = session.subscriptions.iter().filter(is_pattern);
         patterns.any(has_passed)
     }
-}
-
-/// When a request came that finds its session's shard at `revision`: later than the one `before` it.
-pub(crate) fn came(revision: Revision, node_ms: u64, before: Received) -> Received {
-    let next = Received {
-        revision: before.revision,
-        node_ms: before.node_ms + 1,
-    };
-    next.max(Received { revision, node_ms })
 }
 
 /// Whether so much lies between where the log has a client and where it is that reading it again would take long. Before its first

@@ -21,7 +21,7 @@ impl Connecting {
     fn is_early(&self, record: &Record) -> bool {
         let session = record.session.as_deref();
         let holds = session.is_some_and(|session| session.holds || self.asked.holds);
-        holds && (self.asked.wait.is_zero() || self.sessions.leaves())
+        holds && (self.asked.wait.is_zero() || self.is_shortened || self.sessions.leaves())
     }
 
     /// Has the log note that the client stays where it is, as nothing could be read for it.

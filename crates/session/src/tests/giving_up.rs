@@ -1,4 +1,4 @@
-//! Clients that confirm nothing and give requests up, which go on waiting, among nodes that lag and stop. Seeded.
+//! Clients that confirm nothing and give requests up, which go on waiting, among nodes that lag, are slow and stop. Seeded.
 
 use std::{
     cell::{Cell, RefCell},
@@ -12,6 +12,7 @@ use tokio::{
 };
 
 use super::{
+    cohort::Serving,
     lagging::{Gate, node_behind},
     model::Seeded,
     publishers::Following,
@@ -34,14 +35,38 @@ impl Rng for SeededRng {
 struct Run {
     nodes: Nodes,
     rng: SeededRng,
-    asked: [RefCell<(Sessions, Arc<Gate>)>; 3],
+    asked: [RefCell<Node>; 3],
     /// Nothing fails any more.
     is_calm: Cell<bool>,
 }
 
-fn start(nodes: &Nodes) -> (Sessions, Arc<Gate>) {
-    let gate = Arc::default();
-    (node_behind(nodes, &gate), gate)
+#[derive(Clone)]
+struct Node {
+    sessions: Sessions,
+    gate: Arc<Gate>,
+    cohorts: Option<Arc<Serving>>,
+}
+
+impl Node {
+    fn start(nodes: &Nodes, rng: &SeededRng) -> Self {
+        let away_ms = (rng.below(3) == 0).then(|| rng.below(1_500));
+        let gate = Gate::away(Duration::from_millis(away_ms.unwrap_or(0)));
+        Self {
+            sessions: node_behind(nodes, &gate),
+            gate,
+            cohorts: (rng.below(2) == 0).then(Arc::default),
+        }
+    }
+
+    /// Its client may read for as long as is `left`, if there is an end to that.
+    async fn connect(&self, asked: Asked, left: Option<Duration>) -> Result<Answered, Refused> {
+        if let (Some(cohorts), None) = (&self.cohorts, left) {
+            return cohorts.connect(&self.sessions, asked).await;
+        }
+        let mut connecting = self.sessions.take_up(asked).await?;
+        connecting.wait_at_most(left.unwrap_or(Duration::MAX));
+        connecting.answer().await
+    }
 }
 
 impl Run {
@@ -54,10 +79,11 @@ impl Run {
             1 + u16::from(seed.is_multiple_of(2)),
             Settings::default(),
         );
+        let rng = SeededRng(Seeded(seed).into());
         Self {
-            asked: [(); 3].map(|()| start(&nodes).into()),
+            asked: [(); 3].map(|()| Node::start(&nodes, &rng).into()),
             nodes,
-            rng: SeededRng(Seeded(seed).into()),
+            rng,
             is_calm: false.into(),
         }
     }
@@ -70,7 +96,7 @@ impl Run {
         !self.is_calm.get() && self.rng.below(one_in) == 0
     }
 
-    fn any_node(&self) -> &RefCell<(Sessions, Arc<Gate>)> {
+    fn any_node(&self) -> &RefCell<Node> {
         &self.asked[self.rng.below(3) as usize]
     }
 
@@ -79,15 +105,18 @@ impl Run {
             sleep(self.up_to(20)).await;
             let node = self.any_node();
             match self.fails(3) {
-                true => node.replace(start(&self.nodes)).0.leave(),
-                false => node.borrow().1.set_closed(self.fails(3)),
+                true => node
+                    .replace(Node::start(&self.nodes, &self.rng))
+                    .sessions
+                    .leave(),
+                false => node.borrow().gate.set_closed(self.fails(3)),
             }
             sleep(self.up_to(3)).await;
             self.nodes.publish("/a", event).await;
         }
         self.asked
             .iter()
-            .for_each(|node| node.borrow().1.set_closed(false));
+            .for_each(|node| node.borrow().gate.set_closed(false));
         self.is_calm.set(true);
     }
 
@@ -97,20 +126,21 @@ impl Run {
         let (mut next, mut request) = (asked(name, 1, 0, LONG), 1);
         for step in 0..1_000 {
             let is_last = self.is_calm.get() && !next.wait.is_zero();
-            let lagging = Arc::clone(&self.any_node().borrow().1);
+            let lagging = Arc::clone(&self.any_node().borrow().gate);
             lagging.keep(&self.nodes, name).await;
             // The copy is older than the log then, or as old until the request is given something.
             if self.rng.below(2) == 0 {
                 self.nodes.publish("/other", step).await;
             }
-            let (node, sent) = (self.any_node().borrow().0.clone(), next.clone());
+            let (node, sent) = (self.any_node().borrow().clone(), next.clone());
+            let left = self.fails(4).then(|| self.up_to(20));
             let mut asking = JoinSet::new();
             let delay = (name.is_numbered() && self.fails(3)).then(|| self.up_to(90));
             asking.spawn(async move {
                 if let Some(delay) = delay {
                     sleep(delay).await;
                 }
-                node.connect(sent).await
+                node.connect(sent, left).await
             });
             let patience = if delay.is_some() || self.fails(3) {
                 self.up_to(5)

@@ -34,10 +34,7 @@ pub(super) struct Gate {
 /// Two nodes, the first of which is so far `away` from the log, and hears of nothing while its gate is closed.
 pub(super) fn nodes_behind(away: Duration, settings: Settings) -> (Nodes, Arc<Gate>) {
     let mut nodes = nodes_with(1, settings);
-    let gate = Arc::new(Gate {
-        away,
-        ..Gate::default()
-    });
+    let gate = Gate::away(away);
     nodes.each[0] = node_behind(&nodes, &gate);
     (nodes, gate)
 }
@@ -52,6 +49,14 @@ pub(super) fn node_behind(nodes: &Nodes, gate: &Arc<Gate>) -> Sessions {
 }
 
 impl Gate {
+    /// Of a node whose questions to the log take so long.
+    pub(super) fn away(away: Duration) -> Arc<Self> {
+        Arc::new(Self {
+            away,
+            ..Self::default()
+        })
+    }
+
     /// The node's copy of this session stays as it is now, unless a later one is waited for.
     pub(super) async fn keep(&self, nodes: &Nodes, name: &Name) {
         let (log, query) = (nodes.each[1].hub().log(), ReadQuery::Session(name.id));

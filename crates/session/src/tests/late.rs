@@ -1,7 +1,7 @@
 //! Requests that come late, and nodes whose copy of a session is an old one.
 
 use super::{
-    lagging::{node_behind, nodes_behind},
+    lagging::{Gate, node_behind, nodes_behind},
     publishers::Following,
     unheard::heard_by_faye,
     *,
@@ -26,6 +26,58 @@ pub(super) async fn told(
 ) -> Vec<String> {
     let answered = nodes.connect(node, asked(name, request, 0, wait)).await;
     words(&answered.expect("an answer"))
+}
+
+/// As [`nodes_behind`], with a calendar that follows the time of the test.
+fn dated_behind(away: Duration, in_cohorts: bool) -> (Nodes, Arc<Gate>) {
+    let mut env = Env::system();
+    env.clock = Arc::new(Following(env.clock));
+    let (mut nodes, gate) = (nodes_on(&env, 1, Settings::default()), Gate::away(away));
+    nodes.each[0] = node_behind(&nodes, &gate);
+    nodes.cohorts = in_cohorts.then(Default::default);
+    (nodes, gate)
+}
+
+/// Its first record has the batch of the next request already.
+#[tokio::test(start_paused = true)]
+async fn a_request_at_a_slow_node_takes_no_event_from_its_clients_next() {
+    // Faye's repeats it; CometD's sends one that does not wait.
+    for (next, wait) in [(3, LONG), (4, Duration::ZERO)] {
+        for in_cohorts in [false, true] {
+            let (nodes, _) = dated_behind(Duration::from_millis(600), in_cohorts);
+            let name = regular(&nodes).await;
+            nodes.publish("/a", 2).await;
+            let given_up = nodes.connect(0, asked(&name, 3, 0, LONG));
+            let client = async {
+                tokio::time::sleep(Duration::from_millis(300)).await;
+                let heard = told(&nodes, (1, &name), next, wait).await;
+                assert_eq!(heard.last().map(String::as_str), Some("/a=2"));
+                nodes.publish("/a", 3).await;
+                tokio::time::sleep(Duration::from_secs(5)).await;
+                told(&nodes, (1, &name), next + 1, LONG).await
+            };
+            let (_, heard) = tokio::join!(given_up, client);
+            assert_eq!(heard, ["/a=3"], "next: {next}, in cohorts: {in_cohorts}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_was_given_up_ends_with_a_repeat_that_waits_less() {
+    let (nodes, _) = dated_behind(Duration::ZERO, false);
+    let name = regular(&nodes).await;
+    let given_up = nodes.connect(0, asked(&name, 3, 0, LONG));
+    let client = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let repeat = nodes.each[1].take_up(asked(&name, 3, 0, LONG)).await;
+        let mut repeat = repeat.expect("it is taken up");
+        repeat.wait_at_most(Duration::from_secs(3));
+        assert!(words(&repeat.answer().await.expect("an answer")).is_empty());
+        nodes.publish("/a", 2).await;
+        settle().await;
+        told(&nodes, (1, &name), 4, LONG).await
+    };
+    assert_eq!(tokio::join!(given_up, client).1, ["/a=2"]);
 }
 
 /// The request that follows a failure has nothing to give, and must make the one before it void all the same.
@@ -61,11 +113,7 @@ async fn a_node_with_an_old_copy_knows_what_another_one_has_just_given() {
 #[tokio::test(start_paused = true)]
 async fn a_node_with_an_old_copy_does_not_give_again_what_a_repeat_was_given() {
     for in_cohorts in [false, true] {
-        let mut env = Env::system();
-        env.clock = Arc::new(Following(env.clock));
-        let (mut nodes, gate) = (nodes_on(&env, 1, Settings::default()), Arc::default());
-        nodes.each[0] = node_behind(&nodes, &gate);
-        nodes.cohorts = in_cohorts.then(Default::default);
+        let (nodes, gate) = dated_behind(Duration::ZERO, in_cohorts);
         let name = regular(&nodes).await;
         nodes.publish("/a", 2).await;
         let _unheard = told(&nodes, (0, &name), 3, LONG).await;

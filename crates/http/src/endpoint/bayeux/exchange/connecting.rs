@@ -85,6 +85,7 @@ impl Exchange {
         let bayeux::Asked::Connect { timeout_ms, ack } = &message.asked else {
             return Err(Refusal::Channel.into());
         };
+        let came = halley_session::Came::now(self.front.env().clock.as_ref());
         let (who, name, reads) = self.session_of(message).await?;
         let wait = match is_alone {
             true => timeout_ms.map_or(Duration::MAX, Duration::from_millis),
@@ -107,10 +108,7 @@ impl Exchange {
             Some((interests, _)) => Box::pin(access.subscribe(&who.caller, interests)).await?,
             None => None,
         };
-        if let Some(lease) = &lease {
-            let now = self.front.env().clock.monotonic();
-            asked.wait = in_time(asked.wait, lease.due().saturating_sub(now));
-        }
+        let lasts = (lease.as_ref()).map(|lease| lease.due().saturating_sub(came.monotonic));
         let judged = reads.map(|(_, revision)| revision);
         let mut right = match judged {
             Some(at) => Right::judged(&self.front, (self.shown(message)?, name), at, lease),
@@ -121,9 +119,14 @@ impl Exchange {
         let same = is_usual.then(|| Same::of(message, judged)).flatten();
         let held = self.hold(&mut asked);
         let counted = self.front.meters().bayeux.open();
+        let mut connecting = self.front.sessions().take_up(asked).await?;
+        connecting.date(came);
+        if let Some(left) = lasts {
+            connecting.wait_at_most(in_time(connecting.asked().wait, left));
+        }
         Ok(Connect {
             waits: Box::new(Waits {
-                connecting: self.front.sessions().take_up(asked).await?,
+                connecting,
                 right,
                 same,
                 counted,
