@@ -62,6 +62,29 @@ async fn a_request_at_a_slow_node_takes_no_event_from_its_clients_next() {
     }
 }
 
+/// Its first record is newer than that of the next request, whose answer is not noted yet.
+#[tokio::test(start_paused = true)]
+async fn a_request_at_a_slow_node_gives_way_to_a_next_one_that_is_noted_later() {
+    let (mut nodes, _) = dated_behind(Duration::from_millis(600), false);
+    let name = regular(&nodes).await;
+    let gate = Arc::<Gate>::default();
+    nodes.each[1] = node_behind(&nodes, &gate);
+    gate.delay_commands(Duration::from_millis(500), Ok(()));
+    let given_up = nodes.connect(0, asked(&name, 3, 0, LONG));
+    let client = async {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        let others = async {
+            settle().await;
+            nodes.publish("/other", 1).await;
+        };
+        tokio::join!(told(&nodes, (1, &name), 4, Duration::ZERO), others);
+        nodes.publish("/a", 2).await;
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        told(&nodes, (1, &name), 5, LONG).await
+    };
+    assert_eq!(tokio::join!(given_up, client).1, ["/a=2"]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_request_that_was_given_up_ends_with_a_repeat_that_waits_less() {
     let (nodes, _) = dated_behind(Duration::ZERO, false);
@@ -115,16 +138,23 @@ async fn a_node_with_an_old_copy_does_not_give_again_what_a_repeat_was_given() {
     for in_cohorts in [false, true] {
         let (nodes, gate) = dated_behind(Duration::ZERO, in_cohorts);
         let name = regular(&nodes).await;
-        nodes.publish("/a", 2).await;
-        let _unheard = told(&nodes, (0, &name), 3, LONG).await;
+        // The last of these answers does not arrive.
+        for request in 3..=5 {
+            let publishing = async {
+                settle().await;
+                nodes.publish("/a", request).await;
+            };
+            tokio::join!(told(&nodes, (0, &name), request, LONG), publishing);
+        }
+        assert!(!in_cohorts || nodes.counted().stayed > 0);
         settle().await;
         gate.keep(&nodes, &name).await;
-        assert_eq!(told(&nodes, (1, &name), 3, LONG).await, ["/a=2"]);
+        assert_eq!(told(&nodes, (1, &name), 5, LONG).await, ["/a=5"]);
         settle().await;
-        let next = nodes.connect(0, asked(&name, 4, 0, LONG));
-        let (next, ()) = tokio::join!(next, nodes.publish("/a", 3));
-        let heard = heard_by_faye(&nodes, &name, 4, next).await;
-        assert_eq!(heard, ["/a=3"], "in cohorts: {in_cohorts}");
+        let next = nodes.connect(0, asked(&name, 6, 0, LONG));
+        let (next, ()) = tokio::join!(next, nodes.publish("/a", 6));
+        let heard = heard_by_faye(&nodes, &name, 6, next).await;
+        assert_eq!(heard, ["/a=6"], "in cohorts: {in_cohorts}");
     }
 }
 
