@@ -170,14 +170,25 @@ impl Sessions {
     /// # Errors
     /// [`Refused`]
     pub async fn take_up(&self, asked: Asked) -> Result<Connecting, Refused> {
+        let came = Came::now(self.env().clock.as_ref());
+        self.take_up_since(asked, came).await
+    }
+
+    /// The same of one that `came` earlier, as where its rights had to be asked for. Its wait counts from then.
+    ///
+    /// # Errors
+    /// [`Refused`], also where a later request of its client waits here already.
+    pub async fn take_up_since(&self, asked: Asked, came: Came) -> Result<Connecting, Refused> {
         self.check_level()?;
         let shown = match asked.shown {
             0 => None,
             shown => self.numbers().read(shown).await?,
         };
         let kept = self.kept(asked.name.id)?;
-        let clock = &self.env().clock;
-        let mut seated = kept.seats.sit(asked.name.id, || self.leaves());
+        let seated = kept
+            .seats
+            .sit(asked.name.id, came.monotonic, || self.leaves());
+        let mut seated = seated.ok_or(LogError::UnknownOutcome)?;
         if shown.is_some() {
             // Its number says it.
             seated.was = None;
@@ -187,8 +198,8 @@ impl Sessions {
             seated,
             asked,
             kept,
-            began: clock.monotonic(),
-            node_ms: clock.wall_ms(),
+            began: came.monotonic,
+            node_ms: came.wall_ms,
             shown,
             received: None,
             confirms: None,
@@ -211,12 +222,6 @@ impl Connecting {
     #[must_use]
     pub fn asked(&self) -> &Asked {
         &self.asked
-    }
-
-    /// It `came` before it was taken up, as where its rights had to be asked for. Its wait and its place among its client's
-    /// requests count from then.
-    pub fn date(&mut self, came: Came) {
-        (self.began, self.node_ms) = (came.monotonic, came.wall_ms);
     }
 
     /// Ends its wait earlier than another node might, as where a right ends that each node keeps for itself.
@@ -254,7 +259,7 @@ impl Connecting {
         self.confirms = self.number_of_request();
         request.clone_into(&mut self.asked.request);
         (self.asked.shown, self.quiet) = (shown, None);
-        self.date(came);
+        (self.began, self.node_ms) = (came.monotonic, came.wall_ms);
         (self.received, self.word, self.is_answered) = (None, OwnWord::default(), false);
     }
 

@@ -38,8 +38,8 @@ pub(crate) const CHANGES_BYTES: usize = 256 * 1024;
 pub(crate) const LAG_MAX: u64 = 10_000;
 /// After an error it is tried again in so long.
 pub(crate) const AGAIN: Duration = Duration::from_millis(200);
-/// No client gives a request up and sends the next within so many milliseconds; clocks that differ by less order no requests wrongly.
-pub(crate) const RETRY_MS_MIN: u64 = 50;
+/// Clocks that differ by fewer milliseconds order the requests of a client that pauses for twice as long after a failure.
+pub(crate) const CLOCKS_APART_MS: u64 = 50;
 /// Places come by themselves, or are looked at again after so long.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(5);
 /// A batch has arrived once its client has waited for the next one for so long.

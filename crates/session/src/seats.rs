@@ -52,6 +52,8 @@ struct State {
 /// What is told to whoever waits.
 #[derive(Debug, Default)]
 pub(crate) struct Seat {
+    /// When the request came that took it, by the monotonic clock.
+    came: Duration,
     /// What he has not heard yet.
     told: AtomicU8,
     waker: AtomicWaker,
@@ -168,10 +170,21 @@ impl Seated {
 
 impl Seats {
     /// Sits down; not for long where this node `leaves`. Changes up to [`Seats::told`] are not told any more: they have to be
-    /// read.
-    pub(crate) fn sit(self: &Arc<Self>, id: SessionId, leaves: impl Fn() -> bool) -> Seated {
-        let seat = Arc::new(Seat::default());
+    /// read. Nothing where a request sits that `came` later than this one.
+    pub(crate) fn sit(
+        self: &Arc<Self>,
+        id: SessionId,
+        came: Duration,
+        leaves: impl Fn() -> bool,
+    ) -> Option<Seated> {
+        let seat = Arc::new(Seat {
+            came,
+            ..Seat::default()
+        });
         let mut state = self.state();
+        if state.seats.get(&id).is_some_and(|other| other.came > came) {
+            return None;
+        }
         let before = state.seats.insert(id, Arc::clone(&seat));
         let was = state.answered.remove(&id).map(|answered| answered.was);
         drop(state);
@@ -183,12 +196,12 @@ impl Seats {
         if leaves() {
             seat.tell(Word::Released);
         }
-        Seated {
+        Some(Seated {
             id,
             seats: Arc::clone(self),
             seat,
             was,
-        }
+        })
     }
 
     /// Remembers where a client `was` that has been answered, or broke off, until it asks again, or until `due`; the log is to

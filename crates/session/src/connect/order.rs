@@ -6,14 +6,14 @@ use halley_log::LogError;
 use halley_shard::{Given, Received, Revision};
 
 use super::Connecting;
-use crate::{Refused, limits::RETRY_MS_MIN, recalling::OwnWord, sessions::Record};
+use crate::{Refused, limits::CLOCKS_APART_MS, recalling::OwnWord, sessions::Record};
 
 impl Connecting {
     /// When the request came whose batch this one confirms. The first record decides that, and when this one came.
     ///
     /// # Errors
     /// This request is not its client's last one: another one came later, elsewhere. Should its client read the answer all the same,
-    /// it must not take that for one which confirms anything. Or an old copy had it confirm the wrong batch; its repeat will not.
+    /// it must not take that for one which confirms anything. Or a later batch has the number of the one that it confirms.
     pub(super) fn confirmed(&mut self, record: &Record) -> Result<Received, Refused> {
         let last = record.last_given().unwrap_or_default();
         let Some((received, confirmed)) = self.received else {
@@ -45,11 +45,12 @@ impl Connecting {
         !given.request.is_empty() && given.request == self.asked.request
     }
 
-    /// Whether by the clocks the request that was `received` then came while this one was here. A time that is still to come is
-    /// that of a clock which is ahead, and says nothing.
+    /// Whether by the clocks the request that was `received` then came while this one was here. A time that lies further in the future
+    /// is that of a wrong clock, and says nothing.
     fn has_come_since(&self, received: Received) -> bool {
         let now_ms = self.sessions.env().clock.wall_ms();
-        (self.node_ms + RETRY_MS_MIN..=now_ms).contains(&received.node_ms)
+        let meanwhile = self.node_ms + CLOCKS_APART_MS..=now_ms + CLOCKS_APART_MS;
+        now_ms >= self.node_ms + 2 * CLOCKS_APART_MS && meanwhile.contains(&received.node_ms)
     }
 }
 

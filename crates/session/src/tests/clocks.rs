@@ -56,23 +56,46 @@ async fn a_wrong_clock_makes_no_session_old() {
     }
 }
 
-/// By the clocks the last request came after the next one: a moment after it, or at a time that is still to come.
+/// The first node is so far `away` from the log, and the clock of the second is ahead.
+fn apart(away: Duration, ahead_ms: u64) -> Nodes {
+    let mut env = Env::system();
+    env.clock = Arc::new(Following(env.clock));
+    let mut nodes = nodes_on(&env, 1, Settings::default());
+    nodes.each[0] = node_behind(&nodes, &Gate::away(away));
+    env.clock = Arc::new(Ahead(env.clock, ahead_ms));
+    let log = Arc::clone(nodes.each[1].hub().log());
+    let hub = Hub::start(log, env.clone(), HubConfig::default());
+    nodes.each[1] = Sessions::new(hub, nodes.publisher.clone(), env);
+    nodes
+}
+
+/// By the clocks the last request came after the next one: a moment after it, while it was hardly there, or far in the future.
 #[tokio::test(start_paused = true)]
-async fn a_clock_that_is_ahead_fails_no_request_at_a_slow_node() {
-    for ahead_ms in [20, 5_000, 3_600_000] {
-        let mut env = Env::system();
-        env.clock = Arc::new(Following(env.clock));
-        let mut nodes = nodes_on(&env, 1, Settings::default());
-        nodes.each[0] = node_behind(&nodes, &Gate::away(Duration::from_millis(600)));
-        env.clock = Arc::new(Ahead(env.clock, ahead_ms));
-        let hub = Hub::start(
-            Arc::clone(nodes.each[1].hub().log()),
-            env.clone(),
-            HubConfig::default(),
-        );
-        nodes.each[1] = Sessions::new(hub, nodes.publisher.clone(), env);
+async fn a_clock_that_is_ahead_fails_no_request() {
+    for (away_ms, ahead_ms) in [(600, 40), (40, 70), (600, 5_000), (600, 3_600_000)] {
+        let nodes = apart(Duration::from_millis(away_ms), ahead_ms);
         let name = regular(&nodes).await;
         nodes.publish("/a", 2).await;
         assert_eq!(told(&nodes, (0, &name), 3, LONG).await, ["/a=2"]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_gives_way_to_its_repeat_at_a_clock_that_is_a_little_ahead() {
+    let nodes = apart(Duration::from_millis(600), 40);
+    let name = regular(&nodes).await;
+    nodes.publish("/a", 2).await;
+    let repeat = async {
+        tokio::time::sleep(Duration::from_millis(1_790)).await;
+        told(&nodes, (1, &name), 7, LONG).await
+    };
+    let others = async {
+        // So that it reads once more behind its question to the leader.
+        tokio::time::sleep(Duration::from_millis(900)).await;
+        nodes.publish("/other", 1).await;
+    };
+    let (given_up, heard, ()) =
+        tokio::join!(nodes.connect(0, asked(&name, 7, 0, LONG)), repeat, others);
+    assert_eq!(heard, ["/a=2"]);
+    assert!(given_up.is_err(), "{given_up:?}");
 }

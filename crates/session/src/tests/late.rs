@@ -85,6 +85,24 @@ async fn a_request_at_a_slow_node_gives_way_to_a_next_one_that_is_noted_later() 
     assert_eq!(tokio::join!(given_up, client).1, ["/a=2"]);
 }
 
+/// Its repeat would be answered with nothing, and the next request would confirm its batch.
+#[tokio::test(start_paused = true)]
+async fn a_request_that_is_taken_up_late_leaves_its_repeat_waiting() {
+    let nodes = nodes(1);
+    let (name, node) = (regular(&nodes).await, &nodes.each[0]);
+    let came = crate::Came::now(node.env().clock.as_ref());
+    settle().await;
+    let given_up = async {
+        settle().await;
+        let taken = node.take_up_since(asked(&name, 3, 0, LONG), came).await;
+        nodes.publish("/a", 2).await;
+        taken
+    };
+    let (heard, given_up) = tokio::join!(told(&nodes, (0, &name), 3, LONG), given_up);
+    assert_eq!(heard, ["/a=2"]);
+    assert!(given_up.is_err());
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_request_that_was_given_up_ends_with_a_repeat_that_waits_less() {
     let (nodes, _) = dated_behind(Duration::ZERO, false);

@@ -108,7 +108,7 @@ impl Exchange {
             Some((interests, _)) => Box::pin(access.subscribe(&who.caller, interests)).await?,
             None => None,
         };
-        let lasts = (lease.as_ref()).map(|lease| lease.due().saturating_sub(came.monotonic));
+        let due = lease.as_ref().map(|lease| lease.due());
         let judged = reads.map(|(_, revision)| revision);
         let mut right = match judged {
             Some(at) => Right::judged(&self.front, (self.shown(message)?, name), at, lease),
@@ -119,10 +119,12 @@ impl Exchange {
         let same = is_usual.then(|| Same::of(message, judged)).flatten();
         let held = self.hold(&mut asked);
         let counted = self.front.meters().bayeux.open();
-        let mut connecting = self.front.sessions().take_up(asked).await?;
-        connecting.date(came);
-        if let Some(left) = lasts {
-            connecting.wait_at_most(in_time(connecting.asked().wait, left));
+        let mut connecting = self.front.sessions().take_up_since(asked, came).await?;
+        // Where less is left, it was asked with no newer token.
+        if let Some(ends) = due.map(|due| due.saturating_sub(RENEWAL_TIME))
+            && ends > now
+        {
+            connecting.wait_at_most(ends - came.monotonic);
         }
         Ok(Connect {
             waits: Box::new(Waits {
@@ -153,15 +155,6 @@ impl Exchange {
         // Answered as if something had come with it: its client does not take that for a failure.
         (asked.wait, asked.is_alone) = (Duration::ZERO, false);
         Err(())
-    }
-}
-
-/// For how long a request may wait whose right to read lasts for as long as is `left`.
-fn in_time(wait: Duration, left: Duration) -> Duration {
-    match left.saturating_sub(RENEWAL_TIME) {
-        // The next one was asked with no newer token.
-        Duration::ZERO => wait,
-        early => wait.min(early),
     }
 }
 
