@@ -177,7 +177,7 @@ impl Sessions {
     /// The same of one that `came` earlier, as where its rights had to be asked for. Its wait counts from then.
     ///
     /// # Errors
-    /// [`Refused`], also where a later request of its client waits here already.
+    /// [`Refused`], also where a later request waits here already, of a client that says no numbers.
     pub async fn take_up_since(&self, asked: Asked, came: Came) -> Result<Connecting, Refused> {
         self.check_level()?;
         let shown = match asked.shown {
@@ -185,9 +185,12 @@ impl Sessions {
             shown => self.numbers().read(shown).await?,
         };
         let kept = self.kept(asked.name.id)?;
-        let seated = kept
-            .seats
-            .sit(asked.name.id, came.monotonic, || self.leaves());
+        // Numbers say which of two requests counts, so these take the seat from any.
+        let since = match asked.name.habits.acks || asked.name.is_numbered() {
+            true => self.env().clock.monotonic(),
+            false => came.monotonic,
+        };
+        let seated = kept.seats.sit(asked.name.id, since, || self.leaves());
         let mut seated = seated.ok_or(LogError::UnknownOutcome)?;
         if shown.is_some() {
             // Its number says it.
@@ -260,6 +263,7 @@ impl Connecting {
         request.clone_into(&mut self.asked.request);
         (self.asked.shown, self.quiet) = (shown, None);
         (self.began, self.node_ms) = (came.monotonic, came.wall_ms);
+        self.seated.seat.keep(came.monotonic);
         (self.received, self.word, self.is_answered) = (None, OwnWord::default(), false);
     }
 

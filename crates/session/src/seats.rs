@@ -9,8 +9,8 @@ use std::{
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{
-            AtomicU8,
-            Ordering::{AcqRel, Acquire},
+            AtomicU8, AtomicU64,
+            Ordering::{AcqRel, Acquire, Relaxed},
         },
     },
     task::{Context, Poll, Waker},
@@ -52,8 +52,8 @@ struct State {
 /// What is told to whoever waits.
 #[derive(Debug, Default)]
 pub(crate) struct Seat {
-    /// When the request came that took it, by the monotonic clock.
-    came: Duration,
+    /// When his last request came, in [`micros`].
+    came: AtomicU64,
     /// What he has not heard yet.
     told: AtomicU8,
     waker: AtomicWaker,
@@ -71,7 +71,17 @@ pub(crate) enum Word {
     Changed = 2,
 }
 
+/// A time of the monotonic clock, in microseconds.
+fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}
+
 impl Seat {
+    /// He keeps it for a request that `came` then.
+    pub(crate) fn keep(&self, came: Duration) {
+        self.came.store(micros(came), Relaxed);
+    }
+
     fn tell(&self, word: Word) {
         self.told.fetch_or(word as u8, AcqRel);
         self.waker.wake();
@@ -178,11 +188,15 @@ impl Seats {
         leaves: impl Fn() -> bool,
     ) -> Option<Seated> {
         let seat = Arc::new(Seat {
-            came,
+            came: micros(came).into(),
             ..Seat::default()
         });
         let mut state = self.state();
-        if state.seats.get(&id).is_some_and(|other| other.came > came) {
+        if state
+            .seats
+            .get(&id)
+            .is_some_and(|other| other.came.load(Relaxed) > micros(came))
+        {
             return None;
         }
         let before = state.seats.insert(id, Arc::clone(&seat));

@@ -143,6 +143,35 @@ async fn a_request_counts_from_before_its_rights_were_known() {
     assert_eq!(told["channel"], "/meta/connect");
 }
 
+#[tokio::test]
+async fn a_request_behind_a_slow_publish_leaves_its_repeat_waiting() {
+    let token = token("anna", 6_000, &["subscribe /a", "publish /a"]);
+    let plain = Plain::open(&token).await;
+    let (client, ext) = (&plain.client, json!({"authentication": {"token": token}}));
+    let connect = json!({"channel": "/meta/connect", "id": "2", "clientId": client, "ext": ext});
+    let publish = json!({"channel": "/a", "data": 1, "id": "1", "clientId": client, "ext": ext});
+    let (both, mut seen) = (
+        json!([publish, connect]).to_string(),
+        plain.traffic.subscribe(),
+    );
+    (plain.traffic).send_modify(|traffic| traffic.holds_publishes = true);
+    let repeat = async {
+        drop(seen.wait_for(|traffic| traffic.publishes > 0).await);
+        plain.clock.leap(Duration::from_secs(1));
+        let released = async {
+            while plain.node.subscriptions().await == 0 {
+                tokio::task::yield_now().await;
+            }
+            (plain.traffic).send_modify(|traffic| traffic.holds_publishes = false);
+        };
+        let connect = connect.to_string();
+        tokio::join!(plain.node.post("/bayeux", "", &connect), released).0
+    };
+    let (given_up, repeat) = tokio::join!(plain.node.post("/bayeux", "", &both), repeat);
+    assert_eq!(repeat.json()[0]["data"], 1, "{}", repeat.text());
+    assert_eq!(given_up.code(), "unknown_outcome");
+}
+
 /// A request that was given up may wait for longer at another node.
 #[tokio::test]
 async fn an_empty_answer_before_a_right_ends_is_noted() {

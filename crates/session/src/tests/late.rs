@@ -38,6 +38,18 @@ fn dated_behind(away: Duration, in_cohorts: bool) -> (Nodes, Arc<Gate>) {
     (nodes, gate)
 }
 
+/// The requests 3 to 5 of a [`regular`] get an event each at the first node, in a cohort if there are any.
+async fn stay(nodes: &Nodes, name: &Name) {
+    for request in 3..=5 {
+        let publishing = async {
+            settle().await;
+            nodes.publish("/a", request).await;
+        };
+        tokio::join!(told(nodes, (0, name), request, LONG), publishing);
+    }
+    assert!(nodes.cohorts.is_none() || nodes.counted().stayed > 0);
+}
+
 /// Its first record has the batch of the next request already.
 #[tokio::test(start_paused = true)]
 async fn a_request_at_a_slow_node_takes_no_event_from_its_clients_next() {
@@ -88,19 +100,39 @@ async fn a_request_at_a_slow_node_gives_way_to_a_next_one_that_is_noted_later() 
 /// Its repeat would be answered with nothing, and the next request would confirm its batch.
 #[tokio::test(start_paused = true)]
 async fn a_request_that_is_taken_up_late_leaves_its_repeat_waiting() {
-    let nodes = nodes(1);
-    let (name, node) = (regular(&nodes).await, &nodes.each[0]);
-    let came = crate::Came::now(node.env().clock.as_ref());
-    settle().await;
-    let given_up = async {
+    for in_cohorts in [false, true] {
+        let (nodes, _) = dated_behind(Duration::ZERO, in_cohorts);
+        let (name, node) = (regular(&nodes).await, &nodes.each[0]);
+        stay(&nodes, &name).await;
         settle().await;
-        let taken = node.take_up_since(asked(&name, 3, 0, LONG), came).await;
-        nodes.publish("/a", 2).await;
-        taken
-    };
-    let (heard, given_up) = tokio::join!(told(&nodes, (0, &name), 3, LONG), given_up);
-    assert_eq!(heard, ["/a=2"]);
-    assert!(given_up.is_err());
+        let came = crate::Came::now(node.env().clock.as_ref());
+        settle().await;
+        let given_up = async {
+            settle().await;
+            let taken = node.take_up_since(asked(&name, 6, 0, LONG), came).await;
+            nodes.publish("/a", 6).await;
+            taken
+        };
+        let (heard, given_up) = tokio::join!(told(&nodes, (0, &name), 6, LONG), given_up);
+        assert_eq!(heard, ["/a=6"], "in cohorts: {in_cohorts}");
+        assert!(given_up.is_err());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_with_numbers_takes_the_seat_of_a_late_one() {
+    let nodes = nodes(1);
+    let node = &nodes.each[0];
+    for name in [nodes.open(true).await, nodes.open_numbered().await] {
+        let came = crate::Came::now(node.env().clock.as_ref());
+        settle().await;
+        let _late = node
+            .take_up(asked(&name, 1, 0, LONG))
+            .await
+            .expect("it sits");
+        let taken = node.take_up_since(asked(&name, 2, 0, LONG), came).await;
+        assert!(taken.is_ok());
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -157,14 +189,7 @@ async fn a_node_with_an_old_copy_does_not_give_again_what_a_repeat_was_given() {
         let (nodes, gate) = dated_behind(Duration::ZERO, in_cohorts);
         let name = regular(&nodes).await;
         // The last of these answers does not arrive.
-        for request in 3..=5 {
-            let publishing = async {
-                settle().await;
-                nodes.publish("/a", request).await;
-            };
-            tokio::join!(told(&nodes, (0, &name), request, LONG), publishing);
-        }
-        assert!(!in_cohorts || nodes.counted().stayed > 0);
+        stay(&nodes, &name).await;
         settle().await;
         gate.keep(&nodes, &name).await;
         assert_eq!(told(&nodes, (1, &name), 5, LONG).await, ["/a=5"]);

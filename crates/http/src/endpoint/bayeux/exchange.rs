@@ -171,6 +171,7 @@ impl Exchange {
     /// one before.
     pub(crate) async fn answer_all(&self, messages: &[Message]) -> Result<Vec<u8>, Rejection> {
         let mut answers = Answers::default();
+        let arrived = halley_session::Came::now(self.front.env().clock.as_ref());
         for step in Steps::new(messages) {
             let came = present(&self.front);
             let mut add = |message, told| {
@@ -184,7 +185,7 @@ impl Exchange {
             };
             match step {
                 Step::One { message, is_alone } => {
-                    let told = Box::pin(self.told(message, is_alone)).await;
+                    let told = Box::pin(self.told(message, is_alone, arrived)).await;
                     if let Err(Wrong(Refusal::Rejected(rejection))) = &told
                         && Box::pin(self.is_to_be_repeated(message, rejection)).await
                     {
@@ -223,8 +224,13 @@ impl Exchange {
             && (self.name_of(message).await).is_ok_and(|(_, name)| name.is_numbered())
     }
 
-    /// Does what a message asks for.
-    async fn told(&self, message: &Message, is_alone: bool) -> Result<Told, Wrong> {
+    /// Does what a message asks for, whose list `arrived` then.
+    async fn told(
+        &self,
+        message: &Message,
+        is_alone: bool,
+        arrived: halley_session::Came,
+    ) -> Result<Told, Wrong> {
         let (sessions, limits) = (self.front.sessions(), &self.front.config().limits);
         match &message.asked {
             &Asked::Handshake {
@@ -241,7 +247,7 @@ impl Exchange {
                 return self.shake_hands(message, habits).await;
             }
             Asked::Connect { .. } => {
-                let mut connect = self.begin(message, is_alone).await?;
+                let mut connect = self.begin(message, is_alone, arrived).await?;
                 let answered = connect.wait().await?;
                 return Ok(connect.answered(&self.front, &answered));
             }

@@ -70,7 +70,8 @@ impl Exchange {
         mut message: Message,
     ) -> Result<Result<Connect, Vec<u8>>, Rejection> {
         let came = present(&self.front);
-        let mut connect = match self.begin(&message, true).await {
+        let arrived = halley_session::Came::now(self.front.env().clock.as_ref());
+        let mut connect = match self.begin(&message, true, arrived).await {
             Ok(connect) => connect,
             Err(wrong) => return listed(&self.front, &message, &Err(wrong), came).map(Err),
         };
@@ -80,12 +81,16 @@ impl Exchange {
         Ok(Ok(connect))
     }
 
-    /// Takes up a request, if it may be answered.
-    pub(super) async fn begin(&self, message: &Message, is_alone: bool) -> Result<Connect, Wrong> {
+    /// Takes up a request that `came` then, if it may be answered.
+    pub(super) async fn begin(
+        &self,
+        message: &Message,
+        is_alone: bool,
+        came: halley_session::Came,
+    ) -> Result<Connect, Wrong> {
         let bayeux::Asked::Connect { timeout_ms, ack } = &message.asked else {
             return Err(Refusal::Channel.into());
         };
-        let came = halley_session::Came::now(self.front.env().clock.as_ref());
         let (who, name, reads) = self.session_of(message).await?;
         let wait = match is_alone {
             true => timeout_ms.map_or(Duration::MAX, Duration::from_millis),
@@ -120,10 +125,7 @@ impl Exchange {
         let held = self.hold(&mut asked);
         let counted = self.front.meters().bayeux.open();
         let mut connecting = self.front.sessions().take_up_since(asked, came).await?;
-        // Where less is left, it was asked with no newer token.
-        if let Some(ends) = due.map(|due| due.saturating_sub(RENEWAL_TIME))
-            && ends > now
-        {
+        if let Some(ends) = due.and_then(|due| in_time(due, now)) {
             connecting.wait_at_most(ends - came.monotonic);
         }
         Ok(Connect {
@@ -156,6 +158,12 @@ impl Exchange {
         (asked.wait, asked.is_alone) = (Duration::ZERO, false);
         Err(())
     }
+}
+
+/// When a request ends whose right to read is `due` then. Where too little is left `now`, it was asked with no newer token, and
+/// does not end early.
+fn in_time(due: Duration, now: Duration) -> Option<Duration> {
+    Some(due.saturating_sub(RENEWAL_TIME)).filter(|ends| *ends > now)
 }
 
 impl Connect {
@@ -292,15 +300,15 @@ mod tests {
     #[test]
     fn a_request_ends_while_the_next_one_can_show_a_newer_token() {
         let s = Duration::from_secs;
-        for (wait, left, waits) in [
-            (25, 60, 25),
-            (25, 16, 11),
-            (25, 5, 25),
-            (25, 0, 25),
-            (0, 16, 0),
+        for (due, ends) in [
+            (160, Some(155)),
+            (116, Some(111)),
+            (105, None),
+            (100, None),
+            (0, None),
         ] {
-            assert_eq!(in_time(s(wait), s(left)), s(waits), "{left} s");
+            assert_eq!(in_time(s(due), s(100)), ends.map(s), "{due} s");
         }
-        assert_eq!(in_time(s(25), Duration::MAX), s(25));
+        assert!(in_time(Duration::MAX, s(100)) > Some(s(1_000_000)));
     }
 }
