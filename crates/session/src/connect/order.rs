@@ -1,6 +1,6 @@
 //! The order of the requests of a client that neither confirms nor numbers them, and the batch that each is the receipt of.
 //!
-//! Invariant: a request gives way once the log has the batch of a later one, and confirms none that was noted after it came.
+//! Invariant: a request gives way once the log has the batch of a later one, and confirms none that its first record did not have.
 
 use halley_log::LogError;
 use halley_shard::{Given, Received, Revision};

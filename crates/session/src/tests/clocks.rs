@@ -71,7 +71,7 @@ fn apart(away: Duration, ahead_ms: u64) -> Nodes {
 
 /// By the clocks the last request came after the next one: a moment after it, while it was hardly there, or far in the future.
 #[tokio::test(start_paused = true)]
-async fn a_clock_that_is_ahead_fails_no_request_that_could_not_have_been_repeated() {
+async fn a_clock_that_is_a_little_or_far_ahead_fails_no_request() {
     for (away_ms, ahead_ms) in [(600, 40), (40, 70), (600, 5_000), (600, 3_600_000)] {
         let nodes = apart(Duration::from_millis(away_ms), ahead_ms);
         let name = regular(&nodes).await;
