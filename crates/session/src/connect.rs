@@ -187,7 +187,7 @@ impl Sessions {
         let kept = self.kept(asked.name.id)?;
         // Numbers say which of two requests counts, so these take the seat from any.
         let since = match asked.name.habits.acks || asked.name.is_numbered() {
-            true => self.env().clock.monotonic(),
+            true => Duration::MAX,
             false => came.monotonic,
         };
         let seated = kept.seats.sit(asked.name.id, since, || self.leaves());
