@@ -270,7 +270,7 @@ impl RemoteLog {
             if left.is_zero() && !deadline.is_zero() {
                 break;
             }
-            let patience = left.min(limits::ATTEMPT_MAX);
+            let (patience, begun) = (left.min(limits::ATTEMPT_MAX), self.link.call(target));
             let error = match self
                 .link
                 .guarded(call(target, cluster, patience), patience)
@@ -279,7 +279,7 @@ impl RemoteLog {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
-            self.link.failed_within(target, &error, patience);
+            self.link.failed_within(begun, &error, patience);
             // Also where this one has answered: it may be cut off from those that know.
             target = (target + 1) % self.link.upstreams();
             match error {

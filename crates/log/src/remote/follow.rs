@@ -8,7 +8,10 @@ use bytes::Bytes;
 use halley_env::BoxFuture;
 use halley_shard::{Interest, ShardId};
 
-use super::{UpstreamFollow, link::Link};
+use super::{
+    UpstreamFollow,
+    link::{Call, Link},
+};
 use crate::{
     Cluster, FollowEnd, Following,
     follow::{Down, decode_down, encode_interest},
@@ -30,22 +33,20 @@ pub(super) struct RemoteFollowing {
 
 /// A stream that is being opened.
 struct Opening {
-    upstream: usize,
+    call: Call,
     cluster: Cluster,
-    /// [`Link::finds`] when it began.
-    finds: u64,
     stream: BoxFuture<'static, Result<Box<dyn UpstreamFollow>, FollowEnd>>,
 }
 
 #[derive(Debug)]
 struct Open {
-    upstream: usize,
+    call: Call,
     stream: Box<dyn UpstreamFollow>,
 }
 
 impl Opening {
     fn new(link: &Arc<Link>, upstream: usize, cluster: Cluster, shard: ShardId) -> Self {
-        let (finds, link) = (link.finds(), Arc::clone(link));
+        let (call, link) = (link.call(upstream), Arc::clone(link));
         let stream = async move {
             tokio::select! {
                 biased;
@@ -56,9 +57,8 @@ impl Opening {
             }
         };
         Self {
-            upstream,
+            call,
             cluster,
-            finds,
             stream: Box::pin(stream),
         }
     }
@@ -67,7 +67,7 @@ impl Opening {
 impl fmt::Debug for Opening {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Opening")
-            .field("upstream", &self.upstream)
+            .field("upstream", &self.call.upstream)
             .finish_non_exhaustive()
     }
 }
@@ -98,15 +98,16 @@ impl RemoteFollowing {
                     bytes = open.stream.next() => bytes,
                 };
                 if bytes.is_ok() {
-                    link.note_heard(open.upstream);
+                    link.note_heard(open.call.upstream);
                 }
-                let (upstream, batch) = (open.upstream, bytes.and_then(|bytes| decode(&bytes)));
-                return batch.inspect_err(|end| self.note(upstream, end));
+                let (call, batch) = (open.call, bytes.and_then(|bytes| decode(&bytes)));
+                return batch.inspect_err(|end| self.note(call, end));
             }
             if let (Some(upstream), Some(cluster)) = (link.up(), link.cluster()) {
                 // Whoever follows comes back to it: it says meanwhile what else it wants.
-                self.opening
-                    .take_if(|opening| (opening.upstream, opening.cluster) != (upstream, cluster));
+                self.opening.take_if(|opening| {
+                    (opening.call.upstream, opening.cluster) != (upstream, cluster)
+                });
                 self.opening
                     .get_or_insert_with(|| Opening::new(&link, upstream, cluster, self.shard));
             }
@@ -115,24 +116,19 @@ impl RemoteFollowing {
                 changed.await;
                 continue;
             };
-            let (upstream, cluster, finds) = (opening.upstream, opening.cluster, opening.finds);
+            let (call, cluster) = (opening.call, opening.cluster);
             let result = tokio::select! {
                 biased;
                 () = changed => continue,
                 result = &mut opening.stream => result,
             };
             self.opening = None;
-            let mut stream = result.inspect_err(|end| {
-                // An upstream that was found again since is only asked. Else each shard's old failure would end a new connection.
-                if finds == link.finds() || !link.suspect(upstream) {
-                    self.note(upstream, end);
-                }
-            })?;
+            let mut stream = result.inspect_err(|end| self.note(call, end))?;
             self.queued
                 .drain(..)
                 .for_each(|message| stream.send(message));
             self.cluster = Some(cluster);
-            self.open = Some(Open { upstream, stream });
+            self.open = Some(Open { call, stream });
         }
     }
 
@@ -141,7 +137,7 @@ impl RemoteFollowing {
             return Err(FollowEnd::Lost("the log was closed".into()));
         }
         // Only of the one that is kept to is it known whether it gets what is new.
-        let elsewhere = |open: &Open| self.link.up().is_some_and(|up| up != open.upstream);
+        let elsewhere = |open: &Open| self.link.up().is_some_and(|up| up != open.call.upstream);
         if self.open.as_ref().is_some_and(elsewhere) {
             return Err(FollowEnd::Lost("another upstream is kept to".into()));
         }
@@ -153,10 +149,10 @@ impl RemoteFollowing {
         }
     }
 
-    fn note(&self, upstream: usize, end: &FollowEnd) {
+    fn note(&self, call: Call, end: &FollowEnd) {
         match end {
             FollowEnd::Behind => {}
-            FollowEnd::Lost(why) => self.link.doubt(upstream, why),
+            FollowEnd::Lost(why) => self.link.lost(call, why),
         }
     }
 }

@@ -123,7 +123,7 @@ impl<'a> Forwarding<'a> {
         Target(index): Target,
         attempt: Duration,
     ) -> Vec<Result<Reply, Outcome>> {
-        let upstream = self.link.upstream(index);
+        let (upstream, call) = (self.link.upstream(index), self.link.call(index));
         let clock = self.link.env().clock.as_ref();
         let queued = self.ends.saturating_sub(clock.monotonic());
         // Other commands, those of sessions above all, have nobody who could slow down.
@@ -136,14 +136,14 @@ impl<'a> Forwarding<'a> {
             queued,
             unsent,
         };
-        let call =
-            upstream.submit_all(self.cluster, self.shard, commands.to_vec(), patience, clock);
-        let answers = call.await;
+        let answers = upstream
+            .submit_all(self.cluster, self.shard, commands.to_vec(), patience, clock)
+            .await;
         if answers.iter().any(Result::is_ok) {
             self.link.note_heard(index);
         }
         let failed = |error| {
-            self.link.failed_within(index, &error, attempt);
+            self.link.failed_within(call, &error, attempt);
             match error {
                 UpstreamError::Unreachable(_) | UpstreamError::OtherCluster => Outcome::NotReached,
                 UpstreamError::NoAnswer(_) => Outcome::NoAnswer,

@@ -34,6 +34,14 @@ pub(super) struct Link {
     pub(super) leaderless: Leaderless,
 }
 
+/// A call or a stream to an upstream, as it began.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Call {
+    pub(super) upstream: usize,
+    /// [`Link::finds`] then.
+    finds: u64,
+}
+
 #[derive(Debug, Default)]
 struct State {
     cluster: Option<Cluster>,
@@ -115,6 +123,17 @@ impl Link {
         self.state().finds
     }
 
+    /// A call to `upstream` that begins now.
+    pub(super) fn call(&self, upstream: usize) -> Call {
+        let finds = self.finds();
+        Call { upstream, finds }
+    }
+
+    /// Whether an upstream was found since `call` began. Calls of one broken connection fail one by one, and none may end the next.
+    fn is_old(&self, call: Call) -> bool {
+        call.finds != self.finds()
+    }
+
     /// Who does not answer, and why, as the end of a sentence.
     pub(super) fn obstacles(&self) -> String {
         let silent = self.state().silent.clone();
@@ -179,10 +198,21 @@ impl Link {
     }
 
     /// The same of a call that had so much `time`. All subscribers pay for a change, so one caller's haste causes none.
-    pub(super) fn failed_within(&self, index: usize, error: &UpstreamError, time: Duration) {
-        let is_hasty = matches!(error, UpstreamError::NoAnswer(_)) && time < HASTY_BELOW;
-        if !(is_hasty && self.suspect(index)) {
-            self.failed(index, error);
+    pub(super) fn failed_within(&self, call: Call, error: &UpstreamError, time: Duration) {
+        let proves_nothing = match error {
+            UpstreamError::NoAnswer(_) => time < HASTY_BELOW || self.is_old(call),
+            UpstreamError::Unreachable(_) | UpstreamError::OtherCluster => self.is_old(call),
+            UpstreamError::Log(_) => false,
+        };
+        if !(proves_nothing && self.suspect(call.upstream)) {
+            self.failed(call.upstream, error);
+        }
+    }
+
+    /// Takes note of a stream that was lost.
+    pub(super) fn lost(&self, stream: Call, why: &dyn std::fmt::Display) {
+        if !(self.is_old(stream) && self.suspect(stream.upstream)) {
+            self.doubt(stream.upstream, why);
         }
     }
 

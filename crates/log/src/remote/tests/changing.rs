@@ -178,6 +178,50 @@ async fn an_upstream_that_is_gone_again_is_left_when_an_old_opening_fails() {
     assert!(!log.is_connected());
 }
 
+#[tokio::test(start_paused = true)]
+async fn calls_that_began_in_one_silence_cost_one_search_for_an_upstream() {
+    for publishes in [false, true] {
+        let (log, links) = linked(&[1]);
+        log.formed().await;
+        sleep(ms(100)).await;
+        links[0].set_weather(delayed(60_000));
+        let calls = (0..8).map(async |call| {
+            sleep(ms(200) * call).await;
+            match publishes {
+                true => log.submit(SHARD, tick(), ms(9_000)).await.is_ok(),
+                false => log.barrier(SHARD, ms(9_000)).await.is_ok(),
+            }
+        });
+        let clearing = async {
+            sleep(ms(1_500)).await;
+            links[0].set_weather(delayed(0));
+        };
+        let (answered, ()) = tokio::join!(join_all(calls), clearing);
+        assert_eq!(answered, [true; 8], "{publishes}");
+        assert_eq!(log.link.finds(), 2, "{publishes}: the first, and one more");
+    }
+}
+
+/// A hub reads no stream while it waits to be current.
+#[tokio::test(start_paused = true)]
+async fn a_stream_whose_end_is_read_late_ends_the_next_connection_only_if_that_has_failed_too() {
+    for is_gone_again in [false, true] {
+        let (log, links) = linked(&[1]);
+        let (mut read, mut unread) = (log.follow(SHARD), log.follow(SHARD));
+        read.next().await.expect("where the head is");
+        unread.next().await.expect("where the head is");
+        links[0].reset();
+        read.next().await.expect_err("it is cut");
+        sleep(ms(100)).await;
+        if is_gone_again {
+            links[0].replace(None);
+        }
+        unread.next().await.expect_err("it was cut");
+        sleep(ms(100)).await;
+        assert_eq!((log.is_connected(), log.link.finds()), (!is_gone_again, 2));
+    }
+}
+
 /// Notes what is logged on this thread: its level and its message.
 #[derive(Clone, Debug, Default)]
 struct Lines(Arc<Mutex<Vec<String>>>);
