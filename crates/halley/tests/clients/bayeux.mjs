@@ -53,7 +53,7 @@ const losing = new Set();
 
 let next = 0;
 
-/** Each connection goes to the next node that takes it. */
+/** Each connection goes to the next node, and breaks where that one is down: its client must ask again. */
 async function balancer(nodes) {
   const open = new Set();
   let isCut = false;
@@ -61,23 +61,20 @@ async function balancer(nodes) {
     client.on("error", () => {});
     if (isCut) return void client.destroy();
     open.add(client.once("close", () => open.delete(client)));
-    const attempt = (left) => {
-      const [host, port] = nodes[next++ % nodes.length].http.split(":");
-      const upstream = connect(Number(port), host);
-      upstream.once("connect", () => {
-        client.pipe(upstream);
-        upstream.on("data", (bytes) => {
-          const isLost = [...losing].some((text) => bytes.includes(text) && losing.delete(text));
-          if (isLost) client.destroy();
-          else client.write(bytes);
-        });
-        upstream.once("end", () => client.end());
-        upstream.once("close", () => client.destroy());
-        client.once("close", () => upstream.destroy());
+    const [host, port] = nodes[next++ % nodes.length].http.split(":");
+    const upstream = connect(Number(port), host);
+    upstream.once("connect", () => {
+      client.pipe(upstream);
+      upstream.on("data", (bytes) => {
+        const isLost = [...losing].some((text) => bytes.includes(text) && losing.delete(text));
+        if (isLost) client.destroy();
+        else client.write(bytes);
       });
-      upstream.on("error", () => (upstream.connecting && left ? attempt(left - 1) : client.destroy()));
-    };
-    attempt(nodes.length);
+      upstream.once("end", () => client.end());
+      upstream.once("close", () => client.destroy());
+      client.once("close", () => upstream.destroy());
+    });
+    upstream.on("error", () => client.destroy());
   }).listen(0, "127.0.0.1");
   await once(server, "listening");
   /** Whether nobody gets through from now on. */
