@@ -25,7 +25,7 @@ use tokio_tungstenite::tungstenite::Message;
 
 use super::messages::{self, Duplex, Heard, Messages};
 use crate::{
-    endpoint::bayeux::{Came, Exchange, List, Offered},
+    endpoint::bayeux::{Came, Exchange, List, Offered, arrival},
     limits::{BAYEUX_BUFFER_BYTES, BAYEUX_MESSAGE_BYTES, LINGER_TIME, SOCKET_LAST_WRITE_TIME},
 };
 
@@ -139,7 +139,8 @@ impl<S: Duplex> Socket<S> {
     fn begin(&mut self) {
         if let Some(said) = self.turns.begin() {
             let exchange = self.kept.exchange.clone();
-            let answers = async move { exchange.answer_all(&said).await };
+            let begun = arrival(exchange.front());
+            let answers = async move { exchange.answer_all(&said, begun).await };
             self.answers = answers.boxed().fuse();
         }
     }

@@ -51,7 +51,7 @@ pub(crate) async fn bayeux(
     parts: Parts,
     incoming: Option<Received>,
 ) -> Result<Replied, Reject> {
-    let parts = &parts;
+    let (parts, arrived) = (&parts, arrival(front));
     front.sessions().ready().await.map_err(|refused| {
         // Clients come back by themselves.
         Reject::new(Code::Overloaded, refused.to_string())
@@ -78,18 +78,23 @@ pub(crate) async fn bayeux(
             let who = Credentials::read(front, parts, Cookies::Count);
             let exchange = Exchange::new(front, who, Ok(())).of(browsers::browser(parts));
             if matches!(&messages[..], [one] if one.waits()) {
-                return Ok(match exchange.take_up(messages.remove(0)).await? {
+                return Ok(match exchange.take_up(messages.remove(0), arrived).await? {
                     Ok(connect) => Reply::Connect(connect),
                     Err(refused) => now(in_json(refused)),
                 });
             }
-            let told = exchange.answer_all(&messages).await?;
+            let told = exchange.answer_all(&messages, arrived).await?;
             let answer = whole(StatusCode::OK, JSON, told);
             Ok(now(finished(front, parts, &messages, answer)))
         }
-        (&Method::GET, kept) => Box::pin(script(front, parts, kept)).await,
+        (&Method::GET, kept) => Box::pin(script(front, parts, kept, arrived)).await,
         (method, _) => Err(Reject::method(method, METHODS)),
     }
+}
+
+/// The time of messages that arrive now. By it a request for events gives way to its client's next one, however long it is held up.
+pub(crate) fn arrival(front: &Front) -> halley_session::Came {
+    halley_session::Came::now(front.env().clock.as_ref())
 }
 
 /// Whether a request is taken on, also by a node that goes down: CometD's clients repeat no publish, and take a refusal for a
@@ -127,6 +132,7 @@ async fn script(
     front: &Arc<Front>,
     parts: &Parts,
     kept: Option<Received>,
+    arrived: halley_session::Came,
 ) -> Result<Replied, Reject> {
     admit(front, parts)?;
     let query = parts.uri.query().unwrap_or_default().as_bytes();
@@ -154,7 +160,7 @@ async fn script(
         answer
     };
     if matches!(&messages[..], [one] if one.waits()) {
-        let mut connect = match exchange.take_up(messages.remove(0)).await? {
+        let mut connect = match exchange.take_up(messages.remove(0), arrived).await? {
             Ok(connect) => connect,
             Err(refused) => return Ok(now(unbuffered(called(&refused)))),
         };
@@ -165,7 +171,7 @@ async fn script(
             Ok(unbuffered(called(&connect.list(&front, answered)?)))
         }));
     }
-    let told = exchange.answer_all(&messages).await?;
+    let told = exchange.answer_all(&messages, arrived).await?;
     Ok(now(finished(front, parts, &messages, called(&told))))
 }
 

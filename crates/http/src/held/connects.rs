@@ -13,7 +13,7 @@ use super::{
     words::{Blank, Takes, Words},
 };
 use crate::{
-    endpoint::bayeux::{Exchange, browser_of},
+    endpoint::bayeux::{Exchange, arrival, browser_of},
     front::{Front, HeldConnect, Manner},
     heard,
 };
@@ -91,7 +91,7 @@ impl Held {
         };
         let exchange = Exchange::new(&front, who.into(), Ok(())).of(next.browser);
         let manner = Arc::clone(&asked.meaning);
-        let refused = match exchange.take_up(message).await {
+        let refused = match exchange.take_up(message, arrival(&front)).await {
             Ok(Ok(connect)) => {
                 self.waiting = Waiting::Connect(HeldConnect {
                     manner,

@@ -86,6 +86,14 @@ struct Plain {
 
 impl Plain {
     async fn open(token: &str) -> Self {
+        let start = |env, config| Node::held_back(env, (config, QuotaConfig::default()));
+        Self::open_at(start, token).await
+    }
+
+    async fn open_at(
+        start: impl FnOnce(Env, HttpConfig) -> (Node, watch::Sender<Traffic>),
+        token: &str,
+    ) -> Self {
         let (keys, clock) = (Keyring::default(), Arc::new(Leaping::new()));
         let _slot = keys.add(KeySet::parse(SECRET).expect("a secret"));
         clock.stop();
@@ -99,7 +107,7 @@ impl Plain {
             ..HttpConfig::default()
         };
         config.bayeux.timeout = Duration::from_secs(100);
-        let (node, traffic) = Node::held_back(env, (config, QuotaConfig::default()));
+        let (node, traffic) = start(env, config);
         traffic.send_modify(|traffic| traffic.commands_max = None);
         let mut plain = Self {
             node,
@@ -140,6 +148,23 @@ async fn a_request_counts_from_before_its_rights_were_known() {
     };
     let waits = plain.say(json!({"channel": "/meta/connect", "id": "1"}), &renewed);
     let (told, ()) = tokio::join!(waits, slow);
+    assert_eq!(told["channel"], "/meta/connect");
+}
+
+#[tokio::test]
+async fn a_request_counts_from_before_its_node_was_ready() {
+    let token = token("anna", 6_000, &["subscribe /a"]);
+    let (traffic, mut seen) = watch::channel(Traffic::default());
+    let start = |env, config| (Node::distant_on(env, config, traffic.clone()), traffic);
+    let plain = Plain::open_at(start, &token).await;
+    (plain.traffic).send_modify(|traffic| traffic.lacks_level = true);
+    let starting = async {
+        drop(seen.wait_for(|traffic| traffic.was_early).await);
+        (plain.traffic).send_modify(|traffic| traffic.lacks_level = false);
+        plain.clock.leap(Duration::from_secs(100));
+    };
+    let waits = plain.say(json!({"channel": "/meta/connect", "id": "1"}), &token);
+    let (told, ()) = tokio::join!(waits, starting);
     assert_eq!(told["channel"], "/meta/connect");
 }
 

@@ -164,14 +164,17 @@ impl Exchange {
         self.credentials.is_unchecked()
     }
 
-    /// The answers to messages that came together, as one list.
+    /// The answers to messages that `arrived` together, as one list.
     ///
     /// # Errors
     /// Why a request for events cannot be answered now. Its client must not take that for an answer: it would confirm the
     /// one before.
-    pub(crate) async fn answer_all(&self, messages: &[Message]) -> Result<Vec<u8>, Rejection> {
+    pub(crate) async fn answer_all(
+        &self,
+        messages: &[Message],
+        arrived: halley_session::Came,
+    ) -> Result<Vec<u8>, Rejection> {
         let mut answers = Answers::default();
-        let arrived = halley_session::Came::now(self.front.env().clock.as_ref());
         for step in Steps::new(messages) {
             let came = present(&self.front);
             let mut add = |message, told| {

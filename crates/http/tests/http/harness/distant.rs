@@ -32,6 +32,9 @@ pub(crate) struct Traffic {
     pub(crate) refused: Option<usize>,
     /// Questions how far the leader is.
     pub(crate) barriers: usize,
+    /// The feature level is not known yet, as just after a start; and whether somebody was told that.
+    pub(crate) lacks_level: bool,
+    pub(crate) was_early: bool,
 }
 
 impl Distant {
@@ -47,6 +50,10 @@ impl ShardLog for Distant {
     }
 
     fn feature_level(&self) -> u32 {
+        if self.1.borrow().lacks_level {
+            self.1.send_modify(|traffic| traffic.was_early = true);
+            return 0;
+        }
         self.0.feature_level()
     }
 

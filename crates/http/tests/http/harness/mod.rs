@@ -130,7 +130,15 @@ impl Node {
 
     /// That reads of a log which is not its own.
     pub(crate) fn distant(config: HttpConfig, traffic: watch::Sender<Traffic>) -> Self {
-        let env = Env::system();
+        Self::distant_on(Env::system(), config, traffic)
+    }
+
+    /// The same on a machine of its own.
+    pub(crate) fn distant_on(
+        env: Env,
+        config: HttpConfig,
+        traffic: watch::Sender<Traffic>,
+    ) -> Self {
         let log = one_shard(&env);
         let distant = Arc::new(Distant(log.clone(), traffic));
         let quotas = QuotaConfig::default();

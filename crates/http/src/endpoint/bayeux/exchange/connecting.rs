@@ -61,16 +61,16 @@ struct Clocks {
 }
 
 impl Exchange {
-    /// Takes up a request that came alone; or gives the list of answers that says why not.
+    /// Takes up a request that `arrived` alone; or gives the list of answers that says why not.
     ///
     /// # Errors
     /// As [`Exchange::answer_all`].
     pub(crate) async fn take_up(
         &self,
         mut message: Message,
+        arrived: halley_session::Came,
     ) -> Result<Result<Connect, Vec<u8>>, Rejection> {
         let came = present(&self.front);
-        let arrived = halley_session::Came::now(self.front.env().clock.as_ref());
         let mut connect = match self.begin(&message, true, arrived).await {
             Ok(connect) => connect,
             Err(wrong) => return listed(&self.front, &message, &Err(wrong), came).map(Err),

@@ -8,7 +8,10 @@ use halley_wire::bayeux::Message;
 
 use super::Connect;
 use crate::{
-    endpoint::bayeux::exchange::{Exchange, List, Way},
+    endpoint::bayeux::{
+        arrival,
+        exchange::{Exchange, List, Way},
+    },
     front::Front,
     limits::ALONE_REQUESTS,
 };
@@ -51,9 +54,10 @@ impl Exchange {
             Way::Socket { alone: None } | Way::Requests(_) => false,
         };
         let (exchange, front) = (self.clone(), Arc::clone(&self.front));
+        let arrived = arrival(&front);
         // What is needed until then is given back before it waits.
         let taking = Box::pin(async move {
-            let taken = exchange.take_up(message).await;
+            let taken = exchange.take_up(message, arrived).await;
             taken.map(|taken| taken.map(Box::new))
         });
         Box::pin(async move {
