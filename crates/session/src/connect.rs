@@ -354,7 +354,8 @@ impl Connecting {
             let answered = Box::pin(self.answer_again(&record, &begin)).await?;
             return Ok(answered.map_or_else(|| Ok(Begun::overtaken(record)), Err));
         }
-        let greets = !self.asked.name.habits.acks && begin.from.is_none() && self.does_not_wait();
+        let greets =
+            !self.asked.name.habits.acks && begin.from.is_none() && self.asked.wait.is_zero();
         if (greets || self.is_first_numbered(&record)) && record.session.is_some() {
             // If it were given something and did not hear it, nobody would know.
             if Box::pin(self.note_given(&begin, &Place::default())).await? {

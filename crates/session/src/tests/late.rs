@@ -74,6 +74,25 @@ async fn a_request_at_a_slow_node_takes_no_event_from_its_clients_next() {
     }
 }
 
+/// Faye sends its first request beside its first subscription. The repeat of both finds no session in which it could be noted.
+#[tokio::test(start_paused = true)]
+async fn a_first_request_at_a_slow_node_takes_no_event_of_the_subscription_behind_it() {
+    let (nodes, _) = dated_behind(Duration::from_millis(600), false);
+    let name = nodes.open(false).await;
+    let first = || Asked {
+        is_alone: false,
+        ..asked(&name, 2, 0, Duration::ZERO)
+    };
+    let client = async {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        nodes.connect(1, first()).await.expect("an answer");
+        nodes.subscribe(1, &name, &["/a"]).await;
+        nodes.publish("/a", 1).await;
+    };
+    let (_unheard, ()) = tokio::join!(nodes.connect(0, first()), client);
+    assert_eq!(told(&nodes, (1, &name), 4, LONG).await, ["/a=1"]);
+}
+
 /// Its first record is newer than that of the next request, whose answer is not noted yet.
 #[tokio::test(start_paused = true)]
 async fn a_request_at_a_slow_node_gives_way_to_a_next_one_that_is_noted_later() {
