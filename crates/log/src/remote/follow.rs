@@ -2,7 +2,7 @@
 //!
 //! Invariant: belongs to one cluster; ends, once and for good, with its stream or its cluster.
 
-use std::{fmt, pin::pin, sync::Arc};
+use std::{fmt, future::pending, pin::pin, sync::Arc};
 
 use bytes::Bytes;
 use halley_env::BoxFuture;
@@ -92,10 +92,16 @@ impl RemoteFollowing {
             changed.as_mut().enable();
             self.check()?;
             if let Some(open) = &mut self.open {
+                // Only where it has to be waited for: then its connection is the present one, however old the stream is.
+                let renewing = async {
+                    open.call = link.call(open.call.upstream);
+                    pending().await
+                };
                 let bytes = tokio::select! {
                     biased;
                     () = changed => continue,
                     bytes = open.stream.next() => bytes,
+                    never = renewing => never,
                 };
                 if bytes.is_ok() {
                     link.note_heard(open.call.upstream);

@@ -222,6 +222,22 @@ async fn a_stream_whose_end_is_read_late_ends_the_next_connection_only_if_that_h
     }
 }
 
+/// Asking a machine that is gone would cost its subscribers another [`limits::HELLO_MAX`].
+#[tokio::test(start_paused = true)]
+async fn a_stream_that_has_outlived_a_search_has_its_upstream_left_at_once_when_it_fails() {
+    let (log, links) = linked(&[1]);
+    let mut following = log.follow(SHARD);
+    following.next().await.expect("where the head is");
+    let failing = async {
+        log.link.doubt(0, &"silence");
+        sleep(ms(100)).await;
+        assert_eq!(log.link.finds(), 2);
+        links[0].reset();
+    };
+    let (ended, ()) = tokio::join!(following.next(), failing);
+    assert!(ended.is_err() && !log.is_connected());
+}
+
 /// Notes what is logged on this thread: its level and its message.
 #[derive(Clone, Debug, Default)]
 struct Lines(Arc<Mutex<Vec<String>>>);
