@@ -288,6 +288,17 @@ mod tests {
         assert_eq!(reading.await.expect("no panic"), [1, 2]);
     }
 
+    /// Its thread stood still between two polls, and only then it finds no window.
+    #[tokio::test(start_paused = true)]
+    async fn a_reader_that_was_taken_for_away_is_stood_in_for_once_it_is() {
+        let mut numbers = Numbers::new();
+        numbers.asked.send(1).expect("it is there");
+        assert_eq!(numbers.next().await, Some(1));
+        sleep(LONG).await;
+        assert_eq!(poll_immediate(numbers.answers.next()).await, None);
+        assert!(numbers.takes([2, 3]).await);
+    }
+
     #[tokio::test(start_paused = true)]
     async fn the_end_comes_behind_what_was_kept() {
         let mut numbers = Numbers::new();
