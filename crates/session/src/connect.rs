@@ -263,7 +263,6 @@ impl Connecting {
         request.clone_into(&mut self.asked.request);
         (self.asked.shown, self.quiet) = (shown, None);
         (self.began, self.node_ms) = (came.monotonic, came.wall_ms);
-        self.seated.seat.keep(came.monotonic);
         (self.received, self.word, self.is_answered) = (None, OwnWord::default(), false);
     }
 

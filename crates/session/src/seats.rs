@@ -52,7 +52,7 @@ struct State {
 /// What is told to whoever waits.
 #[derive(Debug, Default)]
 pub(crate) struct Seat {
-    /// When his last request came, in [`micros`].
+    /// When his last request came, in [`micros`], or [`TAKEN`]: one word decides between his next request and another one.
     came: AtomicU64,
     /// What he has not heard yet.
     told: AtomicU8,
@@ -71,15 +71,26 @@ pub(crate) enum Word {
     Changed = 2,
 }
 
-/// A time of the monotonic clock, in microseconds.
+/// In place of a time: another request has taken the seat.
+const TAKEN: u64 = 0;
+
+/// A time of the monotonic clock, in microseconds from 1.
 fn micros(time: Duration) -> u64 {
-    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+    u64::try_from(time.as_micros() + 1).unwrap_or(u64::MAX)
 }
 
 impl Seat {
-    /// He keeps it for a request that `came` then.
-    pub(crate) fn keep(&self, came: Duration) {
-        self.came.store(micros(came), Relaxed);
+    /// He keeps it for a request that `came` then; `false` where it has been taken, even if he was not told yet.
+    #[must_use]
+    pub(crate) fn keep(&self, came: Duration) -> bool {
+        let kept = |last| (last != TAKEN).then_some(micros(came));
+        self.came.try_update(Relaxed, Relaxed, kept).is_ok()
+    }
+
+    /// He gives it up for a request that `came` then; `false` where his own came later.
+    fn give_up(&self, came: Duration) -> bool {
+        let taken = |last| (last <= micros(came)).then_some(TAKEN);
+        self.came.try_update(Relaxed, Relaxed, taken).is_ok()
     }
 
     fn tell(&self, word: Word) {
@@ -195,7 +206,7 @@ impl Seats {
         if state
             .seats
             .get(&id)
-            .is_some_and(|other| other.came.load(Relaxed) > micros(came))
+            .is_some_and(|other| !other.give_up(came))
         {
             return None;
         }

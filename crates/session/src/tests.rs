@@ -11,6 +11,7 @@ mod model;
 mod numbered;
 mod publishers;
 mod reloaded;
+mod seats;
 mod standing;
 mod unheard;
 

@@ -87,6 +87,10 @@ impl<T> Cohort<T> {
         let Ok(reads) = self.sessions.hub().share(member.connecting.asked.client) else {
             return false;
         };
+        // Another thread may have taken the seat just now.
+        if !member.connecting.seated.seat.keep(came.monotonic) {
+            return false;
+        }
         member.reads = Some(reads);
         let connecting = &mut member.connecting;
         connecting.ask_again(request, shown, came);
