@@ -17,7 +17,7 @@ use anyhow::{Context as _, ensure};
 use crate::{
     download::download,
     program,
-    run::{output, root, run, target},
+    run::{cargo, output, present, root, run, target},
 };
 
 pub(crate) use runtime::stand_in;
@@ -83,10 +83,7 @@ impl Image {
 /// Builds the programs, and images of them; gives an archive of each (the form of `docker save`).
 pub(crate) fn archives(images: &[Image], guided: bool) -> anyhow::Result<Vec<PathBuf>> {
     let musl = format!("{ARCH}-unknown-linux-musl");
-    let installed = output(Command::new("rustup").args(["target", "list", "--installed"]));
-    if installed.is_ok_and(|installed| !installed.lines().any(|line| line == musl)) {
-        download(Command::new("rustup").args(["target", "add", &musl]))?;
-    }
+    find_tools(&musl)?;
     let names: Vec<&str> = images.iter().map(|image| image.program).collect();
     let programs = match guided {
         true => program::guided(&musl, &names)?,
@@ -94,6 +91,18 @@ pub(crate) fn archives(images: &[Image], guided: bool) -> anyhow::Result<Vec<Pat
     };
     let pack = |image: &Image| pack(*image, &programs.join(image.program));
     images.iter().map(pack).collect()
+}
+
+/// Looks for what an image is made with, before the build that takes many minutes. `musl` is a target of rustc.
+fn find_tools(musl: &str) -> anyhow::Result<()> {
+    ensure!(present("buildah"), "buildah is needed (Debian: buildah)");
+    let installed = output(Command::new("rustup").args(["target", "list", "--installed"]));
+    if installed.is_ok_and(|installed| !installed.lines().any(|line| line == musl)) {
+        download(Command::new("rustup").args(["target", "add", musl]))?;
+    }
+    // A compiler can be named in many ways, so a small library of C is built with it.
+    run(cargo(&["check", "--package", "libmimalloc-sys"]).args(["--target", musl]))
+        .context("a C compiler for musl is needed (Debian: musl-tools)")
 }
 
 fn pack(image: Image, program: &Path) -> anyhow::Result<PathBuf> {
@@ -130,8 +139,7 @@ fn archive_of(
     let version = format!("org.opencontainers.image.version={VERSION}");
     let mut build = Command::new("buildah");
     build.args(["build", "--quiet", "--label", &version, "--file"]);
-    let built = output(build.arg(containerfile).arg(context))
-        .context("buildah is needed (Debian: buildah)")?;
+    let built = output(build.arg(containerfile).arg(context))?;
     let built = built.trim();
     // The archive of an earlier build would be refused, or added to.
     if archive.exists() {

@@ -103,11 +103,7 @@ fn cargo_build(
             )),
         };
     }
-    let built = run(&mut cargo);
-    match system.ends_with("musl") {
-        true => built.context("a C compiler for musl is needed (Debian: musl-tools)")?,
-        false => built?,
-    }
+    run(&mut cargo)?;
     Ok(folder.join(system).join(PROFILE))
 }
 
