@@ -52,7 +52,7 @@ struct State {
 /// What is told to whoever waits.
 #[derive(Debug, Default)]
 pub(crate) struct Seat {
-    /// When his last request came, in [`micros`], or [`TAKEN`]: one word decides between his next request and another one.
+    /// When his last request came, in [`micros`], or [`TAKEN`]. One atomic update decides whether he keeps the seat.
     came: AtomicU64,
     /// What he has not heard yet.
     told: AtomicU8,
