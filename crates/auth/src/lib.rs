@@ -11,6 +11,7 @@ mod client;
 mod crypto;
 mod grants;
 mod hook;
+mod in_time;
 mod kept;
 mod keys;
 mod lease;

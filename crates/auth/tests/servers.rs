@@ -2,17 +2,18 @@
 
 mod support;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::{FutureExt as _, future::join_all};
 use halley_auth::{AuthConfig, Ended, HookConfig, Keyring, Verb};
 use halley_log::BatchItem;
 use halley_shard::{ChannelName, Content, Interest, Publication};
-use halley_wire::{Code, request::interest};
+use halley_wire::{Code, Rejection, request::interest};
 use ring::hmac;
 use serde_json::{Value, json};
 use support::{
-    Answer, Deciding, Server, access, jwk, keyring, machine, minted, pair, secret, shown, until,
+    Answer, Deciding, Server, access, jwk, keyring, machine, minted, pair, secret, shown,
+    standing_machine, until,
 };
 
 #[tokio::test]
@@ -222,6 +223,68 @@ async fn a_node_that_starts_again_refuses_nobody_before_it_knows_the_keys() {
     upkeep.stop().await;
 }
 
+/// An event for `/a/<number>`.
+fn item(number: u32) -> BatchItem<Rejection> {
+    let channel = ChannelName::parse(&format!("/a/{number}")).expect("a name");
+    BatchItem {
+        channel: String::new(),
+        publication: Ok(Publication {
+            channel,
+            content: Content::default(),
+            key: None,
+        }),
+    }
+}
+
+#[tokio::test]
+async fn what_rights_take_is_a_part_of_their_requests_time() {
+    let (env, clock) = standing_machine();
+    let access = access(AuthConfig::default(), &env);
+    let time = Duration::from_secs(1_000);
+    let taking = async |seconds| {
+        tokio::task::yield_now().await;
+        clock.leap(seconds);
+        tokio::task::yield_now().await;
+        Ok(())
+    };
+    let allowed = access.within(time, taking(700)).await;
+    let ((), left) = allowed.expect("it is in time");
+    assert_eq!(left, Duration::from_secs(300));
+    let refused = access.within(time, taking(900)).await;
+    assert_eq!(refused.map_err(|it| it.code), Err(Code::Overloaded));
+}
+
+#[tokio::test]
+async fn a_batch_keeps_time_to_store_what_a_slow_hook_has_allowed() {
+    let (env, clock) = standing_machine();
+    let server = Server::start(Answer::Say(200, r#"{"allow":true,"seconds":60}"#.into())).await;
+    let access = access(asking(&server), &env);
+    let asks = access.caller(None, |_| None).expect("no token, no mistake");
+    let mut batch: Vec<_> = (100..500).map(item).collect();
+    let left = {
+        let time = Duration::from_secs(30);
+        let mut allowing = std::pin::pin!(access.allow_batch_within(time, &asks, &mut batch));
+        // Eight channels take a second.
+        let mut seconds = 0;
+        loop {
+            if let Some(left) = allowing.as_mut().now_or_never() {
+                break left;
+            }
+            if server.asked().len() > 8 * seconds {
+                seconds += 1;
+                clock.leap(1);
+            }
+            tokio::task::yield_now().await;
+        }
+    };
+    assert_eq!(left, Duration::from_secs(3));
+    let refusals = batch.iter().filter_map(|it| it.publication.as_ref().err());
+    assert!(refusals.clone().all(|it| it.code == Code::Overloaded));
+    let allowed = batch.len() - refusals.count();
+    assert!((26 * 8..=27 * 8).contains(&allowed), "{allowed}");
+    assert!(server.asked().len() <= 28 * 8);
+}
+
 #[tokio::test]
 async fn a_hook_that_does_not_answer_is_not_asked_for_the_rest_of_a_batch() {
     let (env, _) = machine();
@@ -231,17 +294,6 @@ async fn a_hook_that_does_not_answer_is_not_asked_for_the_rest_of_a_batch() {
     let last = Interest::Channel(ChannelName::parse("/a/99").expect("a name"));
     let known = access.allow(&asks, Verb::Publish, &last);
     known.await.expect("a yes");
-    let item = |number: u32| {
-        let channel = ChannelName::parse(&format!("/a/{number}")).expect("a name");
-        BatchItem {
-            channel: String::new(),
-            publication: Ok(Publication {
-                channel,
-                content: Content::default(),
-                key: None,
-            }),
-        }
-    };
     // An answer amiss is one channel's only, and costs no time.
     for (answer, questions) in [(Answer::Say(500, String::new()), 99), (Answer::Nothing, 8)] {
         let before = server.asked().len();

@@ -52,13 +52,18 @@ impl Cluster {
         }
     }
 
-    /// Whom to ask on behalf of whoever sends `request`, if it may run the cluster.
-    async fn admin<T>(&self, request: &Request<T>) -> Result<&dyn ClusterAdmin, Status> {
+    /// Whom to ask on behalf of whoever sends `request`, if it may run the cluster; and the time that is left for that.
+    async fn admin<T>(
+        &self,
+        request: &Request<T>,
+    ) -> Result<(&dyn ClusterAdmin, Duration), Status> {
         let refused = |rejection| self.refuser.status(&rejection);
         let caller = caller(&self.access, request).map_err(refused)?;
-        let allowed = self.access.allow_all(&caller, Verb::Manage).await;
-        allowed.map_err(refused)?;
-        self.admin.as_deref().ok_or_else(|| {
+        let time = deadline::of(request, self.longest);
+        let allowed = self.access.allow_all(&caller, Verb::Manage);
+        let ((), left) = self.access.within(time, allowed).await.map_err(refused)?;
+        let admin = self.admin.as_deref().map(|admin| (admin, left));
+        admin.ok_or_else(|| {
             let detail = "this node has no part in running a cluster; ask a replica";
             self.refuser
                 .status(&Rejection::new(Code::Unsupported, detail))
@@ -145,8 +150,8 @@ impl cluster_server::Cluster for Cluster {
         &self,
         request: Request<v1::ClusterStatusRequest>,
     ) -> Result<Response<v1::ClusterStatus>, Status> {
-        let deadline = deadline::of(&request, self.longest);
-        let status = self.admin(&request).await?.status(deadline).await;
+        let (admin, deadline) = self.admin(&request).await?;
+        let status = admin.status(deadline).await;
         self.answer(status, |status| v1::ClusterStatus {
             warnings: self.access.notice().into_iter().collect(),
             ..of_status(&status)
@@ -157,8 +162,7 @@ impl cluster_server::Cluster for Cluster {
         &self,
         request: Request<v1::ClusterSetRequest>,
     ) -> Result<Response<v1::ClusterSetResponse>, Status> {
-        let deadline = deadline::of(&request, self.longest);
-        let admin = self.admin(&request).await?;
+        let (admin, deadline) = self.admin(&request).await?;
         let v1::ClusterSetRequest { key, value } = request.into_inner();
         // An empty value is one: that of a list without items.
         let key = self.given("key", &key)?;
@@ -170,8 +174,7 @@ impl cluster_server::Cluster for Cluster {
         &self,
         request: Request<v1::ClusterReplaceRequest>,
     ) -> Result<Response<v1::ClusterReplaceResponse>, Status> {
-        let deadline = deadline::of(&request, self.longest);
-        let admin = self.admin(&request).await?;
+        let (admin, deadline) = self.admin(&request).await?;
         let asked = request.into_inner();
         let old = self.given("old_node", &asked.old_node)?;
         let new = self.given("new_node", &asked.new_node)?;
@@ -183,8 +186,7 @@ impl cluster_server::Cluster for Cluster {
         &self,
         request: Request<v1::ClusterFinalizeRequest>,
     ) -> Result<Response<v1::ClusterFinalizeResponse>, Status> {
-        let deadline = deadline::of(&request, self.longest);
-        let admin = self.admin(&request).await?;
+        let (admin, deadline) = self.admin(&request).await?;
         let finalized = self.in_time(admin.finalize(deadline)).await;
         self.answer(finalized, |feature_level| v1::ClusterFinalizeResponse {
             feature_level,
@@ -195,8 +197,7 @@ impl cluster_server::Cluster for Cluster {
         &self,
         request: Request<v1::ClusterSetTimeBackRequest>,
     ) -> Result<Response<v1::ClusterSetTimeBackResponse>, Status> {
-        let deadline = deadline::of(&request, self.longest);
-        let admin = self.admin(&request).await?;
+        let (admin, deadline) = self.admin(&request).await?;
         let set = self.in_time(admin.set_time_back(deadline)).await;
         self.answer(set, |()| v1::ClusterSetTimeBackResponse {})
     }
@@ -205,8 +206,7 @@ impl cluster_server::Cluster for Cluster {
         &self,
         request: Request<v1::ClusterRevokeRequest>,
     ) -> Result<Response<v1::ClusterRevokeResponse>, Status> {
-        let deadline = deadline::of(&request, self.longest);
-        let admin = self.admin(&request).await?;
+        let (admin, deadline) = self.admin(&request).await?;
         let revocation = self.revocation(request.into_inner());
         let revocation = revocation.map_err(|rejection| self.refuser.status(&rejection))?;
         let revoked = self.in_time(admin.revoke(revocation, deadline)).await;

@@ -85,6 +85,33 @@ pub(crate) fn machine() -> (Env, Arc<Leaping>) {
     (env, clock)
 }
 
+/// Clocks that go on only by leaps.
+#[derive(Debug)]
+struct Standing(Arc<Leaping>);
+
+impl Clock for Standing {
+    fn monotonic(&self) -> Duration {
+        *self.0.added.borrow()
+    }
+
+    fn wall_ms(&self) -> u64 {
+        self.0.wall_ms()
+    }
+
+    fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
+        let mut added = self.0.added.subscribe();
+        let until = added.borrow().saturating_add(duration);
+        Box::pin(async move { drop(added.wait_for(|added| *added >= until).await) })
+    }
+}
+
+/// A machine on which time passes only by leaps.
+pub(crate) fn standing_machine() -> (Env, Arc<Leaping>) {
+    let (mut env, clock) = machine();
+    env.clock = Arc::new(Standing(Arc::clone(&clock)));
+    (env, clock)
+}
+
 /// A key pair: how it signs, and its public half.
 pub(crate) fn pair() -> (SigningKey, String) {
     let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a pair");

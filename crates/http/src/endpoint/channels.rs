@@ -16,12 +16,10 @@ pub(crate) async fn delete(front: &Front, who: &Who, path: &str) -> Result<Answe
     let channel = channel_in_path(path)?;
     let wanted = Interest::Channel(channel.clone());
     let allowed = front.access().allow(&who.caller, Verb::Manage, &wanted);
-    allowed.await?;
+    let time = front.config().publish_time;
+    let ((), time) = front.access().within(time, allowed).await?;
     front.admit()?;
-    let deleted = front
-        .publisher()
-        .delete(channel, front.config().publish_time)
-        .await;
+    let deleted = front.publisher().delete(channel, time).await;
     deleted.map_err(|error| rejection_of_publish(&error))?;
     Ok(empty(StatusCode::NO_CONTENT))
 }

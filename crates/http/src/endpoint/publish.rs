@@ -3,6 +3,8 @@
 //! Invariant: every item has its own result, in order. A node that goes down refuses requests, whose clients find another node,
 //! but nothing that comes by a socket or from Bayeux's clients: who has left, and who says a thing once, cannot repeat it.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use halley_auth::{Verb, Who};
 use halley_log::{BatchError, BatchItem};
@@ -103,6 +105,8 @@ pub(crate) struct Allowed<'a> {
     front: &'a Front,
     who: &'a Who,
     channel: Interest,
+    /// What was left then of the time until an answer.
+    time: Duration,
 }
 
 impl<'a> Allowed<'a> {
@@ -114,11 +118,13 @@ impl<'a> Allowed<'a> {
     ) -> Result<Self, Reject> {
         let channel = Interest::Channel(channel.clone());
         let allowed = front.access().allow(&who.caller, Verb::Publish, &channel);
-        allowed.await?;
+        let time = front.config().publish_time;
+        let ((), time) = front.access().within(time, allowed).await?;
         Ok(Self {
             front,
             who,
             channel,
+            time,
         })
     }
 
@@ -127,8 +133,8 @@ impl<'a> Allowed<'a> {
         &self,
         publications: Vec<Publication>,
     ) -> impl Iterator<Item = ResultForm> {
-        let (publisher, time) = (self.front.publisher(), self.front.config().publish_time);
-        let published = publisher.publish_from(self.who.address, publications, time);
+        let publisher = self.front.publisher();
+        let published = publisher.publish_from(self.who.address, publications, self.time);
         published.await.into_iter().map(|published| ResultForm {
             channel: self.channel.as_str().to_owned(),
             outcome: published
@@ -181,10 +187,13 @@ pub(crate) async fn stored_all(
         publication: item.and_then(|form| checked(front, who, form)),
     });
     let mut batch: Vec<_> = batch.collect();
-    front.access().allow_batch(&who.caller, &mut batch).await;
+    let (access, time) = (front.access(), front.config().publish_time);
+    let time = access
+        .allow_batch_within(time, &who.caller, &mut batch)
+        .await;
     let published = front
         .publisher()
-        .publish_batch(who.address, batch, front.config().publish_time)
+        .publish_batch(who.address, batch, time)
         .await;
     let forms = names
         .into_iter()

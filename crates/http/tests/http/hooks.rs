@@ -3,18 +3,19 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use halley_auth::{Access, AuthConfig, HookConfig};
-use halley_env::Env;
+use halley_env::{BoxFuture, Clock, Env};
 use halley_http::HttpConfig;
 use halley_shard::Settings;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpListener,
+    sync::watch,
 };
 
 use crate::harness::{Leaping, Node, Socket, Stream};
@@ -61,6 +62,56 @@ pub(crate) fn hooked(url: String) -> AuthConfig {
     AuthConfig {
         hook: Some(hook),
         ..AuthConfig::default()
+    }
+}
+
+const HOUR: Duration = Duration::from_hours(1);
+
+/// By this clock, waiting for the hook takes nearly an hour, and no timer ends that.
+#[derive(Debug, Default)]
+struct Slow {
+    has_waited: AtomicBool,
+}
+
+impl Clock for Slow {
+    fn monotonic(&self) -> Duration {
+        let waited = HOUR.saturating_sub(Duration::from_millis(10));
+        waited * self.has_waited.load(Relaxed).into()
+    }
+
+    fn wall_ms(&self) -> u64 {
+        0
+    }
+
+    fn sleep(&self, _: Duration) -> BoxFuture<'static, ()> {
+        self.has_waited.store(true, Relaxed);
+        Box::pin(std::future::pending())
+    }
+}
+
+#[tokio::test]
+async fn a_leader_is_waited_for_only_as_long_as_the_hook_has_left_time() {
+    let (url, _) = allowing(60).await;
+    for call in ["single", "batch", "delete"] {
+        let env = Env {
+            clock: Arc::new(Slow::default()),
+            ..Env::system()
+        };
+        let config = HttpConfig {
+            access: Access::new(hooked(url.clone()), env),
+            publish_time: HOUR,
+            ..HttpConfig::default()
+        };
+        let node = Node::led_with(config, watch::channel(false).1);
+        let batch = r#"[{"channel":"/a","data":1}]"#;
+        let delete = "DELETE /v1/channels/a HTTP/1.1\r\nhost: a\r\n\r\n";
+        let answer = match call {
+            "single" => node.post("/v1/publish/a", "", "1").await,
+            "batch" => node.post("/v1/publish", "", batch).await,
+            _ => node.request(delete).await,
+        };
+        let told = answer.text();
+        assert!(told.contains("no_leader"), "{call}: {told}");
     }
 }
 

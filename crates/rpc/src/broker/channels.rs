@@ -20,7 +20,8 @@ pub(super) async fn get(
     let channel = channel(&asked.channel)?;
     let wanted = Interest::Channel(channel.clone());
     let access = &broker.config.access;
-    access.allow(&who.caller, Verb::Subscribe, &wanted).await?;
+    let allowed = access.allow(&who.caller, Verb::Subscribe, &wanted);
+    let ((), deadline) = access.within(deadline, allowed).await?;
     match one(broker, broker.cluster()?, channel, deadline).await? {
         Some(info) => Ok(form(&info)),
         None => Err(Rejection::new(
@@ -58,7 +59,9 @@ pub(super) async fn list(
         "" => None,
         token => Some(name_of(token)?),
     };
-    let parts = broker.config.access.visible(&who.caller, pattern).await?;
+    let access = &broker.config.access;
+    let visible = access.visible(&who.caller, pattern);
+    let (parts, deadline) = access.within(deadline, visible).await?;
     let cluster = broker.cluster()?;
     let pages = parts.into_iter().map(|part| {
         let after = after.clone();

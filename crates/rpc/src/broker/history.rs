@@ -20,7 +20,8 @@ pub(super) async fn history(
     let channel = channel(&asked.channel)?;
     let wanted = Interest::Channel(channel.clone());
     let access = &broker.config.access;
-    access.allow(&who.caller, Verb::Subscribe, &wanted).await?;
+    let allowed = access.allow(&who.caller, Verb::Subscribe, &wanted);
+    let ((), deadline) = access.within(deadline, allowed).await?;
     let limit = page("limit", asked.limit, broker.config.limits.answer_events)?;
     let since = match asked.since.as_str() {
         "" => Since::Earliest,

@@ -49,7 +49,8 @@ pub(super) async fn one(
     let publication = checked?;
     let wanted = Interest::Channel(publication.channel.clone());
     let access = &broker.config.access;
-    access.allow(&who.caller, Verb::Publish, &wanted).await?;
+    let allowed = access.allow(&who.caller, Verb::Publish, &wanted);
+    let ((), deadline) = access.within(deadline, allowed).await?;
     let mut results = broker
         .publisher
         .publish_from(who.address, vec![publication], deadline)
@@ -89,7 +90,8 @@ pub(super) async fn batch(
     };
     let mut batch: Vec<_> = request.events.into_iter().map(item).collect();
     let access = &broker.config.access;
-    access.allow_batch(&who.caller, &mut batch).await;
+    let allowing = access.allow_batch_within(deadline, &who.caller, &mut batch);
+    let deadline = allowing.await;
     let published = broker.publisher.publish_batch(who.address, batch, deadline);
     let results = names.into_iter().zip(published.await);
     let in_answer = broker.refuser.in_answer();
@@ -122,7 +124,8 @@ pub(super) async fn delete(
     let channel = channel(&request.channel)?;
     let wanted = Interest::Channel(channel.clone());
     let access = &broker.config.access;
-    access.allow(&who.caller, Verb::Manage, &wanted).await?;
+    let allowed = access.allow(&who.caller, Verb::Manage, &wanted);
+    let ((), deadline) = access.within(deadline, allowed).await?;
     let deleted = broker.publisher.delete(channel, deadline).await;
     let deleted = deleted.map_err(|error| status::of_publish(&error))?;
     Ok(v1::DeleteChannelResponse {

@@ -10,6 +10,7 @@ use tokio::{
 };
 
 use super::*;
+use crate::proto::v1::cluster_client::ClusterClient;
 
 /// Anybody may publish to `/a`; `server` is asked for the rest.
 fn asking(server: &TcpListener) -> AuthConfig {
@@ -71,6 +72,77 @@ async fn publishes_of_a_stream_do_not_wait_for_the_right_to_a_later_one() {
         assert!(is_stored, "{number}: {outcome:?}");
     }
     drop(answers);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_call_does_not_wait_for_the_hook_beyond_its_deadline() {
+    let server = listener().await;
+    // A little less than the hook may take.
+    let deadline = Duration::from_millis(1_900);
+    let config = GrpcConfig {
+        access: Access::new(asking(&server), Env::system()),
+        deadline,
+        ..GrpcConfig::default()
+    };
+    let node = Node::with(config, Settings::default()).await;
+    let (client, channel) = (|| node.client.clone(), || "/b".to_owned());
+    let reason = async |call| match call {
+        "publish" => refused(client().publish(json("/b", "1")).await).1,
+        "delete" => {
+            let request = v1::DeleteChannelRequest { channel: channel() };
+            refused(client().delete_channel(request).await).1
+        }
+        "get" => {
+            let request = v1::GetChannelRequest { channel: channel() };
+            refused(client().get_channel(request).await).1
+        }
+        "list" => {
+            let request = v1::ListChannelsRequest::default();
+            refused(client().list_channels(request).await).1
+        }
+        "history" => {
+            let request = v1::HistoryRequest {
+                channel: channel(),
+                ..Default::default()
+            };
+            refused(client().history(request).await).1
+        }
+        "status" => {
+            let uri = format!("http://{}", node.server.address());
+            let mut admin = ClusterClient::connect(uri).await.expect("it listens");
+            refused(admin.status(v1::ClusterStatusRequest::default()).await).1
+        }
+        _ => {
+            let events = vec![json("/b", "1")];
+            let answer = client()
+                .publish_batch(v1::PublishBatchRequest { events })
+                .await;
+            match answer
+                .expect("results")
+                .into_inner()
+                .results
+                .remove(0)
+                .outcome
+            {
+                Some(v1::publish_outcome::Outcome::Error(error)) => error.code,
+                other => panic!("{other:?}"),
+            }
+        }
+    };
+    for call in [
+        "publish", "delete", "get", "list", "history", "status", "batch",
+    ] {
+        let allowing_late = async {
+            let mut asked = question(&server).await;
+            leap(deadline * 9 / 10).await;
+            let yes =
+                b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{\"allow\":true,\"seconds\":1e-9}";
+            let _given_up = asked.write_all(yes).await;
+        };
+        let (reason, ()) = tokio::join!(within(call, reason(call)), allowing_late);
+        assert_eq!(reason, "overloaded", "{call}");
+    }
     node.stop().await;
 }
 
