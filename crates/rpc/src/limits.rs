@@ -42,6 +42,9 @@ pub(crate) const SUBMITTED_PACKET_BYTES: usize = 256 * 1024;
 pub(crate) const UNSENT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// What each of them is charged beyond its bytes.
 pub(crate) const UNSENT_OVERHEAD_BYTES: usize = 128;
+/// A packet whose publishers have hung up is still sent so long after it came: some never wait for an answer. Later ones would keep the
+/// line from those who wait.
+pub(crate) const ABANDONED_UNSENT_MAX: Duration = Duration::from_secs(1);
 /// How long a packet that was sent may stay without any answer while the upstream answers others; then the line counts as broken.
 pub(crate) const SENT_MAX: Duration = Duration::from_secs(8);
 /// How often an edge whose commands have no answer yet is told that they are not lost.

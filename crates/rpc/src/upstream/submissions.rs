@@ -15,7 +15,8 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use halley_env::{Spawn, Task, TokioSpawn};
 use halley_log::{LogError, Patience, UpstreamError};
-use tokio::sync::mpsc;
+use halley_shard::codec;
+use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, transport::Channel};
 
@@ -53,6 +54,7 @@ struct Packet {
     commands: Vec<Bytes>,
     within_ms: u64,
     queued_ms: u64,
+    came: Instant,
 }
 
 impl Packet {
@@ -121,6 +123,7 @@ impl Submissions {
             commands,
             within_ms: ms(left),
             queued_ms: ms(patience.queued),
+            came: Instant::now(),
         });
         match queued {
             Ok(awaited) => awaited.answers(patience).await,
@@ -187,6 +190,10 @@ fn requests(
 ) -> impl stream::Stream<Item = peer::SubmitRequest> {
     UnboundedReceiverStream::new(queued).flat_map(move |(first, mut packet)| {
         unsent.fetch_sub(packet.cost(), Relaxed);
+        let is_late = packet.came.elapsed() > limits::ABANDONED_UNSENT_MAX;
+        if is_late && packet.commands.iter().all(|it| codec::is_publish(it)) {
+            waiting.give_up_if_abandoned(first);
+        }
         if !waiting.note_sent(first) {
             packet.commands.clear();
         }
@@ -241,4 +248,51 @@ fn to_answer(answer: peer::SubmitResponse) -> Answer {
 /// These locks hold over a few lines that cannot panic halfway.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use halley_shard::{Command, Origin, ProducerId, Stamp};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn publishes_that_nobody_waits_for_are_sent_only_where_their_turn_comes_soon() {
+        let stamp = Stamp {
+            producer: ProducerId([1; 16]),
+            sequence: 1,
+            previous: None,
+            origin: Origin::Node,
+        };
+        let publications = Vec::new();
+        let publish = Command::Publish {
+            stamp,
+            publications,
+        };
+        let soon = limits::ABANDONED_UNSENT_MAX;
+        let late = soon + Duration::from_millis(1);
+        for (command, is_awaited, turn, is_sent) in [
+            (&publish, false, soon, true),
+            (&publish, false, late, false),
+            (&publish, true, late, true),
+            (&Command::Tick, false, late, true),
+        ] {
+            let waiting = Arc::new(Waiting::new());
+            let _awaited = waiting.add(1, 1).filter(|_| is_awaited);
+            let packet = Packet {
+                target: peer::Target::default(),
+                commands: vec![codec::encode_command(command)],
+                within_ms: 1,
+                queued_ms: 1,
+                came: Instant::now(),
+            };
+            let unsent = Arc::new(AtomicUsize::new(packet.cost()));
+            let (packets, queued) = mpsc::unbounded_channel();
+            packets.send((1, packet)).expect("it is open");
+            drop(packets);
+            tokio::time::advance(turn).await;
+            let sent = requests(queued, unsent, waiting).count().await;
+            assert_eq!(sent == 1, is_sent, "{command:?}, {is_awaited}, {turn:?}");
+        }
+    }
 }

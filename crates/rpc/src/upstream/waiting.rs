@@ -155,6 +155,16 @@ impl Waiting {
         packet.map(|it| it.sent = Some(Instant::now())).is_some()
     }
 
+    /// Gives up the packet that begins with `first`, and was not sent yet, if nobody waits for it any more.
+    pub(super) fn give_up_if_abandoned(&self, first: u64) {
+        if let Some(open) = self.open().as_mut()
+            && let Entry::Occupied(packet) = open.packets.entry(first)
+            && packet.get().told.is_closed()
+        {
+            packet.remove();
+        }
+    }
+
     /// Adds `count` commands (at least one) from the id `first` on, unless the stream has ended.
     pub(super) fn add(self: &Arc<Self>, first: u64, count: usize) -> Option<Awaited> {
         let (told, answers) = oneshot::channel();
