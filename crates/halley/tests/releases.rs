@@ -21,7 +21,7 @@ use support::{
 };
 
 /// What this program can do.
-const LEVEL: u32 = 5;
+const LEVEL: u32 = 6;
 /// Acknowledgements between two steps.
 const BETWEEN: u64 = 200;
 /// Events of a channel that fit in.
@@ -161,6 +161,8 @@ async fn rolled_there_and_back_and_finalized() {
             "{why}"
         );
     }
+    let has_noted_end = |node: &Replica| node.data.join("node/log/closed-at").exists();
+    assert!(!cluster.nodes.iter().any(has_noted_end), "not at level 1");
     let level = until("all know it", async || admin.cluster_finalize().await.ok()).await;
     assert_eq!(level, LEVEL);
     for node in &cluster.nodes {
@@ -193,6 +195,7 @@ async fn rolled_there_and_back_and_finalized() {
     .await;
     let again = &mut cluster.nodes[0];
     again.stop().await;
+    assert!(has_noted_end(again));
     again.start();
     again.ready().await;
     report(&format!("releases: {}", clients.judge().await));

@@ -50,7 +50,7 @@ use std::{
 
 use halley_env::{Disk, DiskLock, Env, Task};
 use halley_log::{Cluster, LogError};
-use halley_shard::{ShardId, Shares};
+use halley_shard::{ShardId, Shares, level};
 use halley_store::{GroupId, Snapshots, Wal};
 use tokio::sync::Notify;
 
@@ -423,8 +423,12 @@ impl Node {
             meta.group.close().await;
         }
         self.submitter.close();
-        let wal = self.ground.wal.clone();
-        let closed = crate::raft::machine::away(self.env.spawn.as_ref(), move || wal.close()).await;
+        let (wal, level) = (self.ground.wal.clone(), self.feature_level());
+        let close = move || match level >= level::NOTED_LOG_END {
+            true => wal.close_noting_end(),
+            false => wal.close(),
+        };
+        let closed = crate::raft::machine::away(self.env.spawn.as_ref(), close).await;
         if let Err(error) = closed {
             tracing::error!(%error, "the log was not closed cleanly");
         }

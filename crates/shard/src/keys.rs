@@ -3,7 +3,7 @@
 //! Invariant: what is remembered is bounded in bytes, all together and of one client address, and no key is forgotten
 //! before its time.
 
-use std::{hint::black_box, sync::Arc};
+use std::{borrow::Cow, hint::black_box, sync::Arc};
 
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
@@ -11,7 +11,7 @@ use crate::{
     ChannelName, ClientAddress, Published, Refusal, Shares, Time,
     cow::{Keyed, Ordered, Table},
     dedupe::is_old,
-    limits,
+    level, limits,
     name::hash_of,
     offer::Offer,
     prefetch,
@@ -114,12 +114,15 @@ impl Keys {
         id: &KeyId,
         offer: &Offer<'_>,
         now: Time,
+        level: u32,
     ) -> Result<Option<Published>, Refusal> {
         let known = self.all.get(id.hash, id);
         let Some(known) = known.filter(|known| !is_old(known.published.time, now)) else {
             return Ok(None);
         };
-        if known.fingerprint != fingerprint(offer) {
+        // It may have been remembered before the level was raised.
+        let is_same_at = |level| known.fingerprint == fingerprint(offer, level);
+        if !is_same_at(level) && !is_same_at(level::FIRST) {
             return Err(Refusal::KeyConflict {
                 offset: known.published.offset,
             });
@@ -168,8 +171,9 @@ impl Keys {
         id: KeyId,
         offer: &Offer<'_>,
         published: Published,
+        level: u32,
     ) {
-        self.put(client, id, fingerprint(offer), published);
+        self.put(client, id, fingerprint(offer, level), published);
     }
 
     pub(crate) fn put(
@@ -252,7 +256,12 @@ impl Keys {
 }
 
 /// What must be the same where a key comes again: data bytes, content type, type, id, headers.
-fn fingerprint(offer: &Offer<'_>) -> u128 {
+fn fingerprint(offer: &Offer<'_>, level: u32) -> u128 {
+    // Clients and proxies that keep headers in a map send them in another order each time.
+    let mut headers = Cow::from(&offer.headers);
+    if level >= level::ANY_HEADER_ORDER && !headers.is_sorted() {
+        headers.to_mut().sort_unstable();
+    }
     let mut hasher = Xxh3::new();
     let mut part = |bytes: &[u8]| {
         hasher.update(&(bytes.len() as u64).to_le_bytes());
@@ -264,7 +273,7 @@ fn fingerprint(offer: &Offer<'_>) -> u128 {
         part(&[u8::from(text.is_some())]);
         part(text.unwrap_or_default().as_bytes());
     }
-    for (name, value) in &offer.headers {
+    for (name, value) in headers.iter() {
         part(name.as_bytes());
         part(value.as_bytes());
     }

@@ -15,5 +15,9 @@ pub const SESSIONS: u32 = 4;
 pub const DISMISSALS: u32 = 5;
 /// From here on places that sessions are told say whether gaps behind them are still to be told.
 pub const OWED_GAPS: u32 = 5;
+/// From here on the order of an event's headers is no part of the content that its idempotency key stands for.
+pub const ANY_HEADER_ORDER: u32 = 6;
+/// From here on a replica that stops notes where its log ends. Shards do nothing else than before.
+pub const NOTED_LOG_END: u32 = 6;
 /// The highest that this program knows.
-pub const KNOWN: u32 = DISMISSALS;
+pub const KNOWN: u32 = ANY_HEADER_ORDER;

@@ -48,12 +48,12 @@ impl Shard {
         let known = self.windows.window_of(offer.channel);
         let channel = known.map_or_else(|| offer.name(), |(name, _)| name.clone());
         let id = KeyId::new(key, channel);
-        if let Some(published) = self.keys.find(&id, offer, self.now())? {
+        if let Some(published) = self.keys.find(&id, offer, self.now(), self.level)? {
             return Ok(published);
         }
         self.keys.room_for(client, &id, &self.shares)?;
         let published = self.append(offer, news);
-        self.keys.remember(client, id, offer, published);
+        self.keys.remember(client, id, offer, published, self.level);
         Ok(published)
     }
 

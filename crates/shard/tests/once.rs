@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use halley_shard::{
     ChannelName, Command, Content, IdempotencyKey, Offset, Origin, ProducerId, Publication,
-    Published, Refusal, Reply, Settings, Shard, Stamp, Time, limits,
+    Published, Refusal, Reply, Settings, Shard, Stamp, Time, level, limits,
 };
 
 const MINUTE: u64 = 60_000;
@@ -78,6 +78,27 @@ impl Subject {
             Reply::Published(results) => results[0].clone(),
             reply => panic!("{reply:?}"),
         }
+    }
+
+    /// Whether an event with these `headers` is a duplicate under `key`; `None` where it is refused.
+    fn with_headers(&mut self, key: &str, headers: &[(&str, &str)]) -> Option<bool> {
+        let mut publication = publication("/a", "x", Some(key));
+        let owned = headers.iter().map(|(a, b)| ((*a).into(), (*b).into()));
+        publication.content.headers = owned.collect();
+        self.now += 1;
+        match self.publish(node(self.now), vec![publication]) {
+            Reply::Published(results) => match &results[0] {
+                Ok(published) => Some(published.duplicate),
+                Err(Refusal::KeyConflict { .. }) => None,
+                Err(other) => panic!("{other:?}"),
+            },
+            reply => panic!("{reply:?}"),
+        }
+    }
+
+    fn raise(&mut self, level: u32) {
+        self.shard
+            .apply(Time::new(self.now), Command::Raise { level });
     }
 
     fn wait(&mut self, ms: u64) {
@@ -263,6 +284,37 @@ fn everything_but_the_place_makes_the_content_of_a_key() {
             "{other:?}"
         );
     }
+}
+
+#[test]
+fn the_order_of_headers_is_no_part_of_a_keys_content() {
+    let (a, b, c) = (("a", "1"), ("b", "2"), ("c", "3"));
+    let orders = [[a, b, c], [c, a, b], [b, a, c], [c, b, a]];
+    for first in orders {
+        let mut subject = Subject::new();
+        subject.raise(level::ANY_HEADER_ORDER);
+        assert_eq!(subject.with_headers("k", &first), Some(false));
+        for again in orders {
+            assert_eq!(subject.with_headers("k", &again), Some(true), "{again:?}");
+        }
+        for other in [&[("a", "2"), ("b", "1"), c][..], &[b, a], &[]] {
+            assert_eq!(subject.with_headers("k", other), None, "{other:?}");
+        }
+        assert_eq!(subject.offsets(), 1);
+    }
+}
+
+#[test]
+fn below_that_level_it_is_and_keys_from_then_still_count() {
+    let (sent, turned) = ([("b", "2"), ("a", "1")], [("a", "1"), ("b", "2")]);
+    let mut subject = Subject::new();
+    subject.raise(level::ANY_HEADER_ORDER - 1);
+    assert_eq!(subject.with_headers("k", &sent), Some(false));
+    assert_eq!(subject.with_headers("k", &turned), None);
+    assert_eq!(subject.with_headers("sorted", &turned), Some(false));
+    assert_eq!(subject.with_headers("sorted", &sent), None);
+    subject.raise(level::ANY_HEADER_ORDER);
+    assert_eq!(subject.with_headers("k", &sent), Some(true));
 }
 
 #[test]

@@ -8,6 +8,7 @@
 //! what of a torn log may be given up in `wal/recover.rs`.
 
 mod change;
+mod closed_at;
 mod committer;
 mod files;
 mod frame;
@@ -412,6 +413,21 @@ impl Wal {
             drop(committer);
         }
         self.inner.shared.health()
+    }
+
+    /// The same, and notes beside the log where it ends: a log that has lost its last frames since is then not opened. A note that
+    /// cannot be written, as on a full disk, is only logged.
+    ///
+    /// # Errors
+    /// Those of [`Wal::close`].
+    pub fn close_noting_end(&self) -> io::Result<()> {
+        self.close()?;
+        let end = self.inner.shared.state().closed_at.take();
+        let Folder { disk, directory } = &self.inner.shared.folder;
+        if let Some(Err(error)) = end.map(|end| closed_at::write(&**disk, directory, end)) {
+            tracing::warn!(%error, "it cannot be noted where the log was closed");
+        }
+        Ok(())
     }
 }
 

@@ -8,7 +8,7 @@ use std::{
 use halley_env::{Disk as _, MemoryDisk};
 use halley_log::ShardLog as _;
 use halley_replica::{DiskBounds, Keeping};
-use halley_shard::{Retention, Settings};
+use halley_shard::{Retention, Settings, level};
 
 use crate::cluster::{self, Cluster};
 
@@ -410,4 +410,27 @@ async fn the_log_is_kept_for_a_follower_while_an_old_snapshot_is_freed() {
         assert_eq!(sent == 0, is_still_freeing, "{sent} snapshots were sent");
         cluster.assert_nobody_ended();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_notices_that_the_last_block_of_its_log_was_lost_while_it_was_stopped() {
+    let mut cluster = Cluster::new(1, 41);
+    cluster.start_all().await;
+    cluster.served(0).await;
+    while cluster.log(0).feature_level() < level::NOTED_LOG_END {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    cluster.publish(0, 10).await;
+    cluster.stop(0).await;
+    let disk = &cluster.places[0].disk;
+    let log = disk.open(Path::new("/data/node/log/0000000000000001.wal"));
+    let log = log.expect("it is there");
+    let mut bytes = vec![0; log.length().expect("it is there") as usize];
+    log.read_at(&mut bytes, 0).expect("it is whole");
+    let end = bytes.iter().rposition(|byte| *byte != 0).expect("frames");
+    log.write_at(&[0; 512], end as u64 - 511).expect("written");
+    cluster.start(0).await;
+    let files = cluster.places[0].disk.files();
+    let is_aside = |path: &PathBuf| path.starts_with("/data/node.damaged-1");
+    assert!(files.iter().any(|it| is_aside(&it.0)), "{files:?}");
 }

@@ -296,7 +296,9 @@ impl Committer {
             self.roll(FRAME_HEAD)?;
         }
         let (at, number) = (self.tail.end, self.tail.number);
-        self.write(&frame::mark(Kind::Close, number, at, at))
+        self.write(&frame::mark(Kind::Close, number, at, at))?;
+        self.shared.state().closed_at = Some(at);
+        Ok(())
     }
 }
 

@@ -34,7 +34,7 @@ pub(super) enum Kind {
 }
 
 /// The end of a frame.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct End {
     pub(super) segment: u64,
     pub(super) offset: u64,

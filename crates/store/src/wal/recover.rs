@@ -16,7 +16,7 @@ use std::{
 use halley_env::Disk;
 
 use super::{
-    OpenError, change,
+    OpenError, change, closed_at,
     frame::{self, BadHead, End, FRAME_HEAD, Found, Frame, Kind, SEGMENT_HEAD},
     index::Index,
     scan::Scan,
@@ -72,10 +72,11 @@ pub(super) fn read(
         .filter_map(|name| segment::number(name))
         .collect();
     segments.sort_unstable();
+    let (mut walk, closed_at) = (Walk::new(directory), closed_at::read(disk, directory));
     let Some(&newest) = segments.last() else {
-        return Ok(None);
+        let missing = |end: End| Err(walk.corrupt(end.segment, 0, "the segment is missing"));
+        return closed_at.map_or(Ok(None), missing);
     };
-    let mut walk = Walk::new(directory);
     if let Some(pair) = segments.windows(2).find(|pair| pair[0] + 1 != pair[1]) {
         return Err(walk.corrupt(pair[0] + 1, 0, "the segment is missing"));
     }
@@ -95,6 +96,10 @@ pub(super) fn read(
     }
     if spare_torn && walk.repairs.torn.is_some() {
         return Err(walk.corrupt(newest, 0, "it was begun, and the segment before is torn"));
+    }
+    if let Some(end) = closed_at.filter(|end| walk.end < *end) {
+        let reason = "it was closed here, and its last frames are damaged";
+        return Err(walk.corrupt(end.segment, end.offset as usize, reason));
     }
     walk.finish(segments).map(Some)
 }

@@ -17,6 +17,7 @@ use super::{
     Done, GroupId, GroupState, Slot,
     change::Change,
     files::{Files, Folder, Held},
+    frame::End,
     index::{Group, Index},
     live::Live,
 };
@@ -54,6 +55,8 @@ pub(super) struct State {
     pub(super) index: Index,
     /// Every segment that is not to be removed.
     pub(super) files: Files,
+    /// Where the mark of a clean end begins, once it is synced.
+    pub(super) closed_at: Option<End>,
     queue: VecDeque<Op>,
     riders: BTreeMap<(GroupId, Slot), Bytes>,
     /// Whether a lot has been taken that is not durable yet.

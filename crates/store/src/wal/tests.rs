@@ -5,6 +5,7 @@ mod conformance;
 mod crashes;
 mod damage;
 mod failures;
+mod noted_end;
 
 use std::{
     io,
