@@ -387,7 +387,7 @@ fn refuse(broken: &Broken) -> Rejection {
     Rejection::new(Code::Unauthenticated, TOKEN_INVALID)
 }
 
-pub(crate) fn unanswered() -> Rejection {
+fn unanswered() -> Rejection {
     Rejection::new(
         Code::Overloaded,
         "nobody can say at the moment whether this is allowed",

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use halley_wire::Rejection;
+use halley_wire::{Code, Rejection};
 
-use crate::access::{Access, unanswered};
+use crate::access::Access;
 
 /// One part in so many of a request's time is kept for its work.
 const KEPT_PART: u32 = 10;
@@ -47,7 +47,11 @@ impl Access {
         tokio::select! {
             biased;
             answer = asking => answer,
-            () = over => Err(unanswered()),
+            () = over => {
+                let ms = wait.as_millis();
+                let detail = format!("nobody has said whether this is allowed in the {ms} ms that its request had for that");
+                Err(Rejection::new(Code::Overloaded, detail))
+            }
         }
     }
 

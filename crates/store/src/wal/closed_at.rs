@@ -29,6 +29,10 @@ pub(super) fn read(disk: &dyn Disk, directory: &Path) -> Option<End> {
         .inspect_err(|error| tracing::warn!(%error, "it is not known where the log was closed"))
         .ok()??;
     let ([segment, offset], []) = content.as_chunks() else {
+        tracing::warn!(
+            bytes = content.len(),
+            "the log's {FILE} has a form that is not known"
+        );
         return None;
     };
     Some(End {

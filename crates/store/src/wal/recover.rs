@@ -98,7 +98,9 @@ pub(super) fn read(
         return Err(walk.corrupt(newest, 0, "it was begun, and the segment before is torn"));
     }
     if let Some(end) = closed_at.filter(|end| walk.end < *end) {
-        let reason = "it was closed here, and its last frames are damaged";
+        let End { segment, offset } = walk.end;
+        let reason =
+            format!("it was closed here, and is whole only to {offset} of segment {segment}");
         return Err(walk.corrupt(end.segment, end.offset as usize, reason));
     }
     walk.finish(segments).map(Some)
